@@ -34,6 +34,8 @@ pub(crate) const POOLER: &str = "pooler.json";
 pub(crate) const REVERTED: &str = "reverted";
 /// The finding that this member has WAL which the primary lacks, or `null`.
 pub(crate) const AHEAD: &str = "ahead.json";
+/// The primary's last known WAL position while a replica lags, and the point of a handover.
+pub(crate) const WAL_BOUNDS: &str = "wal-bounds.json";
 /// The scheduled restart.
 pub(crate) const SCHEDULED_RESTART: &str = "restart.json";
 /// The replica methods that have built this node.
@@ -42,7 +44,7 @@ pub(crate) const TRIED_METHODS: &str = "tried-methods.json";
 pub(crate) const PATRONI_HISTORY: &str = surus_pure::adoption::history::SAVED;
 
 /// The files above that are read only if no other OS user has access to them.
-pub(crate) const PRIVATE: [&str; 9] = [
+pub(crate) const PRIVATE: [&str; 10] = [
     AHEAD,
     REST_CERTIFICATE,
     KEY_SINCE,
@@ -52,6 +54,7 @@ pub(crate) const PRIVATE: [&str; 9] = [
     POOLER,
     SCHEDULED_RESTART,
     TRIED_METHODS,
+    WAL_BOUNDS,
 ];
 
 /// The directory with the files below. PostgreSQL's OS user owns it.

@@ -1,4 +1,4 @@
-scenario: The first primary after a handover has every commit, and fails before the operator sees it. An ordinary asynchronous failover follows.
+scenario: The first primary after a handover has every commit, and fails before the operator sees it. No member that lacks the position of the token succeeds it.
 source: promise P11
 cluster:
   seed: 10000196756

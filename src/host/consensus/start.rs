@@ -22,6 +22,7 @@ use crate::storage::load::{founding_record_of, restored};
 use crate::storage::raft_log::{
     Identity, Loaded, LogStore, LogWrite, LogWriter, PrivateKey, SledLog,
 };
+use crate::storage::saved_bounds;
 use surus_pure::cluster::state::Member;
 use surus_pure::config::dynamic::default_ttl::first_settings;
 use surus_pure::config::{Config, JoinToken};
@@ -90,6 +91,21 @@ pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
     receiver.await.map_err(|_| String::from("the consensus thread exited during startup"))?
 }
 
+fn new_core(parts: &Parts, options: Options) -> surus_pure::consensus::Consensus {
+    let mut core = surus_pure::consensus::Consensus::new(options);
+    if parts.requires_all_partners {
+        surus_pure::consensus::require_all_partners(&mut core);
+    }
+    match saved_bounds::read(&parts.config.raft.data_dir) {
+        Ok(saved) => surus_pure::consensus::restore_bounds(&mut core, saved),
+        Err(problem) => tracing::warn!(
+            "{problem}; the next election relies on the WAL positions that the other members have \
+             saved; the file can be removed"
+        ),
+    }
+    core
+}
+
 async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let config = parts.config.clone();
     super::forked_log::check(&config.raft.data_dir)?;
@@ -104,10 +120,7 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let record = with_token_issuer(record, access.token(), &scope);
     let hello = hello(&scope, &parts, &member, &record);
     let options = options(&parts, member, record, access.token())?;
-    let mut core = surus_pure::consensus::Consensus::new(options);
-    if parts.requires_all_partners {
-        surus_pure::consensus::require_all_partners(&mut core);
-    }
+    let core = new_core(&parts, options);
     let (peers, events) = Peers::spawn(&config.raft.bind_addr, hello.clone(), access)
         .await
         .map_err(|error| error.to_string())?;

@@ -13,7 +13,7 @@ use crate::node::health::{
     postmaster_probe, remote_monitor, restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
-use crate::node::maintenance::{daily_snapshot, log_size};
+use crate::node::maintenance::{daily_snapshot, log_size, wal_bounds};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{observer, stale_connection};
 use crate::node::task::{Task, detach, repeat};
@@ -24,6 +24,7 @@ pub(super) fn start_for_member(context: &Rc<NodeContext>) {
     start::<certificate_expiry::CertificateExpiry>(context);
     start::<daily_snapshot::DailySnapshot>(context);
     start::<disk_space::FreeSpace>(context);
+    start::<wal_bounds::WalBounds>(context);
     // This loop waits for events instead of a schedule.
     detach(status_log::log_changes(context.clone()));
 }

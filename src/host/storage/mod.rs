@@ -5,3 +5,4 @@ pub mod journal;
 pub mod load;
 pub mod offline_dump;
 pub mod raft_log;
+pub(crate) mod saved_bounds;

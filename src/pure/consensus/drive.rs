@@ -80,8 +80,10 @@ impl Consensus {
         }
         self.send_all(round.messages);
         let installed = round.installed.map(|data| self.agreed.install(&mut self.out, &data));
-        if let Some(Err(unknown)) = installed {
-            self.halt(unknown.message());
+        match installed {
+            Some(Ok(())) => self.evidence.seen.record_handover(self.agreed.cluster()),
+            Some(Err(unknown)) => self.halt(unknown.message()),
+            None => {}
         }
         for entry in &round.committed {
             if self.out.is_halted() {
@@ -291,6 +293,7 @@ impl Consensus {
         if let Err(unknown) = self.agreed.restore(&log) {
             self.halt(unknown.message());
         }
+        self.evidence.seen.record_handover(self.agreed.cluster());
         let applied = log.snapshot.get_metadata().index;
         self.joining.restore();
         self.raft.enter(Group::new(self.own.id, log, applied, self.own.seed));

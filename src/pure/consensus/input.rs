@@ -17,6 +17,8 @@ use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
 use crate::cluster::facts::candidacy::Candidacy;
 use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::failover::bounds::lower_bound::is_replaced;
+use crate::cluster::failover::bounds::saved::SavedBounds;
 use crate::cluster::state::Member;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::log_entry::LogEntry;
@@ -32,6 +34,14 @@ pub fn propose_entry(core: &mut Consensus, now: Millis, ticket: u64, entry: LogE
 /// Applies `raft.require_all_partners`. Call this before the first input.
 pub fn require_all_partners(core: &mut Consensus) {
     core.joining.require_all_partners();
+}
+
+/// Adopts the WAL positions that an earlier daemon has saved, unless they are of another Raft
+/// cluster. Call this before the first input.
+pub fn restore_bounds(core: &mut Consensus, saved: SavedBounds) {
+    if core.founding_record().cluster_id.as_ref() == Some(&saved.cluster_id) {
+        core.saved = saved;
+    }
 }
 
 /// Returns true if the node has halted, and must never start again with its present state.
@@ -130,12 +140,25 @@ impl Consensus {
         if self.raft.stuck_since().is_some_and(|since| now >= since + ttl_ms.max(STUCK_MS_MIN)) {
             FactAdditions::of_mut(&mut facts).raft_log_hangs = true;
         }
+        self.add_bounds(&mut facts);
         self.requests.annotate(&mut facts);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
         let is_leaving = facts.leaving || self.requests.is_leaving();
         let own = self.gossip.describe(&context_of!(self), facts, is_leaving);
         self.receive(own);
         self.gossip.send_own(&context_of!(self), &mut self.out);
+    }
+
+    /// Adds the WAL positions that the arbiter needs if it has restarted.
+    fn add_bounds(&self, facts: &mut Facts) {
+        let cluster = self.agreed.cluster();
+        let mut points = self.evidence.seen.handover().into_iter().chain(self.saved.handover);
+        if let Some(point) = points.find(|it| it.applies_to(cluster, &cluster.timelines)) {
+            FactAdditions::of_mut(facts).handover = Some(point);
+        }
+        if let Some(position) = &self.saved.position {
+            FactAdditions::of_mut(facts).saved_position = Some(position.clone());
+        }
     }
 
     fn receive(&mut self, facts: Shared<Facts>) {
@@ -146,6 +169,7 @@ impl Consensus {
         }
         if self.gossip.is_newer(&ctx, &facts) && !self.gossip.is_misnamed(&ctx, &facts) {
             self.evidence.seen.observe(&ctx, &facts);
+            self.saved.position.take_if(|saved| is_replaced(saved, ctx.cluster, &facts));
             self.gossip.receive(&ctx, &mut self.out, facts);
         }
     }
@@ -382,3 +406,6 @@ impl Consensus {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -24,7 +24,7 @@ pub mod tick_schedule;
 mod view;
 
 pub use self::raft::reverted::STATE_WENT_BACK;
-pub use input::{has_forked_log, has_missed, propose_entry, require_all_partners};
+pub use input::{has_forked_log, has_missed, propose_entry, require_all_partners, restore_bounds};
 
 use std::collections::BTreeMap;
 
@@ -45,6 +45,7 @@ use view::ViewSources;
 
 use self::raft::Raft;
 use crate::cluster::facts::Facts;
+use crate::cluster::failover::bounds::saved::SavedBounds;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::known_keys::KnownKeys;
 use crate::cluster::membership::node_key::NodeKey;
@@ -77,6 +78,8 @@ pub struct Consensus {
     arbiter: Option<Arbiter>,
     /// The observations that every member retains for the next decision.
     evidence: Evidence,
+    /// The WAL positions that an earlier daemon run has saved.
+    saved: SavedBounds,
     /// The start time of this daemon run and the Raft log index that it must apply to catch up.
     /// `None` if this node was not in a cluster before.
     returned: Option<(Millis, u64)>,
@@ -127,6 +130,7 @@ impl Consensus {
             release: None,
             arbiter: None,
             evidence: Evidence::default(),
+            saved: SavedBounds::default(),
             returned: log.as_ref().map(|log| (now, log.last().0)),
             has_forked_log: false,
             out: Outbox::default(),
@@ -323,7 +327,7 @@ impl Consensus {
         &'a self,
         fresh: impl Fn(RaftId) -> Option<&'a Facts>,
     ) -> Option<RaftId> {
-        election::next_leader(&self.context(), &self.evidence.seen, fresh)
+        election::next_leader(&self.context(), &self.gossip, &self.evidence.seen, fresh)
     }
 
     /// Returns a view of this node's consensus state at `now`.

@@ -1,6 +1,7 @@
 //! Drives each node's consensus machine: passes it one input at a time and executes its outputs.
 use std::convert::Infallible;
 
+use super::wal_bounds;
 use crate::check::liveness::lease_stability;
 use crate::check::operator_overrides;
 use crate::check::safety::durability::{self, LeaderReport};
@@ -31,7 +32,12 @@ pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
     {
         daemon.leader_heard_at = world.ctx.now;
     }
-    step(world, at, report, |core, now| core.handle(now, input))
+    let is_report = facts_in(&input).is_some();
+    let is_idle = step(world, at, report, |core, now| core.handle(now, input));
+    if is_report {
+        wal_bounds::save(&mut world.hosts[at], &world.ctx);
+    }
+    is_idle
 }
 
 /// Proposes the entries that the node's daemon has queued. Returns true if there were any.

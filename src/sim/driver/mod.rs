@@ -19,3 +19,4 @@ pub(crate) mod stale_connection;
 pub(crate) mod standby_maintenance;
 pub mod startup;
 pub(crate) mod supervision;
+mod wal_bounds;

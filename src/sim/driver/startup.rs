@@ -7,8 +7,9 @@ use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::model::network::addr_of;
 use surus_pure::cluster::Millis;
-use surus_pure::consensus::Consensus;
+use surus_pure::cluster::failover::bounds::saver::Saver;
 use surus_pure::consensus::io::Options;
+use surus_pure::consensus::{Consensus, restore_bounds};
 
 /// The possible delays in ms until a daemon finds the guard of an earlier incarnation.
 const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];
@@ -39,7 +40,7 @@ pub fn start_daemon(world: &mut World, at: usize) {
     host.stalled.clear();
     host.polls.is_polling = false;
     host.polls.wanted.clear();
-    let core = Consensus::new(Options {
+    let mut core = Consensus::new(Options {
         id: host.raft_id,
         member: host.member.clone(),
         partners,
@@ -50,7 +51,9 @@ pub fn start_daemon(world: &mut World, at: usize) {
         log: host.disk.read_log(),
         now: host.local(ctx),
     });
-    host.daemon = Some(Daemon::new(core));
+    let saved = &host.bounds_file.durable.saved;
+    restore_bounds(&mut core, saved.clone());
+    host.daemon = Some(Daemon { saver: Saver::new(saved.clone()), ..Daemon::new(core) });
     supervision::resume(host);
     ctx.log(at, "the daemon starts");
     pooler::start(host, ctx);

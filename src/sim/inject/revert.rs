@@ -3,6 +3,7 @@ use super::{apply, hosts, resolve_target};
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
 use crate::fault::{Fault, Target};
+use crate::model::bounds_file::BoundsFile;
 use crate::model::disk::Disk;
 use crate::plan::revert::Revert;
 use crate::postgres::Postgres;
@@ -18,6 +19,7 @@ pub(crate) struct Snapshot {
     node: usize,
     raft_id: u64,
     disk: Disk,
+    bounds_file: BoundsFile,
     postgres: Postgres,
 }
 
@@ -76,10 +78,12 @@ fn take_snapshot(world: &mut World, target: Target) -> Snapshot {
         postgres.forget_unflushed();
         postgres.terminate(false);
     }
-    Snapshot { node, raft_id: host.raft_id, disk, postgres }
+    let bounds_file = BoundsFile::with(host.bounds_file.durable.clone());
+    Snapshot { node, raft_id: host.raft_id, disk, bounds_file, postgres }
 }
 
-fn revert(world: &mut World, plan: Revert, Snapshot { node, disk, postgres, .. }: Snapshot) {
+fn revert(world: &mut World, plan: Revert, snapshot: Snapshot) {
+    let Snapshot { node, disk, bounds_file, postgres, .. } = snapshot;
     apply(world, Fault::PowerCut { target: Target::Node(node), ms: plan.ms });
     world.ctx.log(node, "FAULT: the host is reverted to its snapshot");
     let host = &mut world.hosts[node];
@@ -87,6 +91,7 @@ fn revert(world: &mut World, plan: Revert, Snapshot { node, disk, postgres, .. }
     host.postgres = Postgres { generation: host.postgres.generation, ..postgres };
     if !plan.data_only {
         host.disk = Disk { recorded: host.disk.recorded.take(), stuck: host.disk.stuck, ..disk };
+        host.bounds_file = bounds_file;
     }
     let is_only_copy = world.ctx.plan.witnesses + 1 == world.ctx.plan.nodes;
     if let Some(cluster) = host.postgres.cluster().filter(|_| is_only_copy) {

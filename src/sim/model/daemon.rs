@@ -6,6 +6,7 @@ use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::contradiction::Contradictions;
+use surus_pure::cluster::failover::bounds::saver::Saver;
 use surus_pure::cluster::failover::health::{Evidence, Symptom};
 use surus_pure::cluster::failover::readiness::CandidateWait;
 use surus_pure::cluster::pooler::PoolerFacts;
@@ -179,6 +180,7 @@ pub struct Daemon {
     pub(crate) confirmations: Confirmations,
     pub(crate) start_budget: StartBudget,
     pub(crate) situations: SituationBuilder,
+    pub(crate) saver: Saver,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
     pub(crate) leader_heard_at: Millis,
     /// The real time in ms at which an operation last made progress, if one has.
@@ -229,6 +231,7 @@ impl Daemon {
             confirmations: Confirmations::default(),
             start_budget: StartBudget::default(),
             situations: SituationBuilder::default(),
+            saver: Saver::default(),
             leader_heard_at: 0,
             advanced_at: None,
             proposals: Vec::new(),

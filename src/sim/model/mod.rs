@@ -1,5 +1,6 @@
 //! Models of the environment: hosts, disks, networks and clients.
 pub mod ailment;
+pub(crate) mod bounds_file;
 pub mod client;
 pub mod consumer;
 pub(crate) mod cutover;

@@ -4,3 +4,4 @@ pub mod daily_snapshot;
 pub(crate) mod key_rotation;
 pub(crate) mod log_size;
 pub mod patroni_dynamic_json;
+pub(crate) mod wal_bounds;

@@ -7,6 +7,7 @@ use super::failure::Failure;
 use super::outage::{self, Outage};
 use super::remote_activity::Activity;
 use super::slot_gap::SlotGap;
+use crate::cluster::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
 use crate::postgres::wal::lsn::Lsn;
@@ -35,6 +36,13 @@ pub struct FactAdditions {
     /// down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_end: Option<(u32, Lsn)>,
+    /// The primary's position that an earlier daemon has saved, until a primary reports its own. The
+    /// consensus sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved_position: Option<SavedPosition>,
+    /// The point of the handover by which this site became the primary site. The consensus sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverPoint>,
     /// What the standbys of the other site show to a standby leader that finds no primary there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_activity: Option<Activity>,

@@ -1,5 +1,6 @@
 //! Rules for a change of leader: who is eligible, who is preferred, and what was lost.
 pub(crate) mod backlog;
+pub mod bounds;
 pub mod cause;
 pub mod data_loss;
 pub(crate) mod detach;

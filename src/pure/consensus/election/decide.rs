@@ -5,6 +5,7 @@ use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::failover::backlog::streaming_lag;
+use crate::cluster::failover::bounds::lower_bound::Sources;
 use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
 use crate::cluster::failover::rank::{rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
@@ -25,7 +26,8 @@ pub fn decide(
 ) -> (Option<RaftId>, Decision) {
     let fresh = |id: RaftId| gossip.facts_of(id).filter(|_| answered.contains(&id));
     let wanted = ctx.cluster.active_request().and_then(|f| f.candidate.as_deref());
-    let (winner, verdicts) = ranked(ctx, seen, fresh, wanted);
+    let (winner, verdicts) =
+        ranked(ctx, seen, fresh, lower_bound(ctx, gossip, seen, fresh), wanted);
     let name = winner.and_then(|id| ctx.name_of(id)).map(str::to_string);
     let is_superseded = winner.and_then(fresh).is_some_and(|it| ctx.cluster.is_superseded_for(it));
     let mut decision = Decision {
@@ -51,10 +53,28 @@ pub fn decide(
 /// Returns the member that would be chosen from the facts in `fresh`, without an operator request.
 pub fn next_leader<'a>(
     ctx: &Context<'a>,
+    gossip: &'a Gossip,
     seen: &LeaderSeen,
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
 ) -> Option<RaftId> {
-    ranked(ctx, seen, fresh, None).0
+    ranked(ctx, seen, &fresh, lower_bound(ctx, gossip, seen, &fresh), None).0
+}
+
+/// Returns an LSN that the last primary has reached, although no daemon may remember it.
+fn lower_bound<'a>(
+    ctx: &Context<'a>,
+    gossip: &'a Gossip,
+    seen: &LeaderSeen,
+    fresh: impl Fn(RaftId) -> Option<&'a Facts>,
+) -> Lsn {
+    let sources = Sources {
+        cluster: ctx.cluster,
+        dynamic: ctx.dynamic,
+        last: seen.last_leader(ctx.cluster),
+        reports: gossip.received().values().map(|report| &*report.facts).collect(),
+        fresh: ctx.cluster.members.keys().filter_map(|id| fresh(*id)).collect(),
+    };
+    sources.lower_bound()
 }
 
 /// Ranks the members. A planned handover between sites permits no lag, so only a failover request
@@ -63,13 +83,14 @@ fn ranked<'a>(
     ctx: &Context<'a>,
     seen: &LeaderSeen,
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
+    lower_bound: Lsn,
     wanted: Option<&'a str>,
 ) -> (Option<RaftId>, Vec<Verdict>) {
     let forced = wanted.filter(|_| ctx.cluster.failover.iter().any(|it| it.leader.is_none()));
     let lacks_wal =
         |it: &Facts| seen.lacks_handover(ctx.cluster, it) && forced != Some(it.name.as_str());
     let (winner, mut verdicts) =
-        rank_members(ctx, seen, |id| fresh(id).filter(|it| !lacks_wal(it)), wanted);
+        rank_members(ctx, seen, |id| fresh(id).filter(|it| !lacks_wal(it)), lower_bound, wanted);
     for verdict in &mut verdicts {
         let facts = ctx.cluster.member_named(&verdict.member).and_then(|(id, _)| fresh(id));
         if facts.is_some_and(lacks_wal) {
@@ -84,10 +105,12 @@ fn rank_members<'a>(
     ctx: &Context<'a>,
     seen: &LeaderSeen,
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
+    lower_bound: Lsn,
     wanted: Option<&'a str>,
 ) -> (Option<RaftId>, Vec<Verdict>) {
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
-    let election = election(ctx, seen, &timelines, wanted);
+    let mut election = election(ctx, seen, &timelines, wanted);
+    election.optime = election.optime.max(lower_bound);
     let end = seen.lease_end(ctx);
     let holder_if = |holds: fn(&LeaseEnd) -> bool| {
         let name = &end.as_ref().filter(|end| holds(end))?.holder;
@@ -141,8 +164,10 @@ pub(crate) fn has_successor(ctx: &Context, gossip: &Gossip, seen: &LeaderSeen) -
         let lag = streaming_lag(own?, standby)?;
         Some(Lsn(standby.sql.as_ref()?.position().0.saturating_add(lag)))
     };
+    let lower_bound = lower_bound(ctx, gossip, seen, |id| gossip.recent(ctx, id));
     candidates.iter().any(|candidate| {
         let mut election = election(ctx, seen, &timelines, None);
+        election.optime = election.optime.max(lower_bound);
         let optime = candidate.fresh.and_then(optime_at_report);
         election.optime = optime.map_or(election.optime, |at| at.min(election.optime));
         eligible(&election, &candidates, candidate).is_ok()
@@ -261,7 +286,7 @@ mod tests {
         let next = |answers: &[RaftId]| {
             let answered = |it: &&Facts| answers.contains(&it.raft_id);
             let fresh = |id: RaftId| facts.iter().filter(answered).find(|it| it.raft_id == id);
-            next_leader(&example.at(1), &LeaderSeen::default(), fresh)
+            next_leader(&example.at(1), &Gossip::new(1), &LeaderSeen::default(), fresh)
         };
         assert_eq!([next(&[1, 2]), next(&[2]), next(&[])], [Some(1), Some(2), None]);
     }
@@ -280,7 +305,7 @@ mod tests {
             let (example, mut facts) = (Example::of(cluster), [standby(1), standby(2)]);
             facts[0].sql.iter_mut().for_each(|sql| sql.receive_lsn = ahead);
             let fresh = |id: RaftId| facts.iter().find(|it| it.raft_id == id);
-            let (_, verdicts) = ranked(&example.at(1), &seen, fresh, None);
+            let (_, verdicts) = ranked(&example.at(1), &seen, fresh, Lsn(0), None);
             let winner = verdicts.into_iter().find(|it| it.outcome == "chosen").expect("a winner");
             format!("{} {}", winner.member, winner.rule)
         };
@@ -307,7 +332,11 @@ mod tests {
             facts
         });
         let fresh = |id: RaftId| facts.iter().find(|it| it.raft_id == id);
-        assert_eq!(next_leader(&example.at(1), &seen, fresh), Some(1), "the name decides");
+        assert_eq!(
+            next_leader(&example.at(1), &Gossip::new(1), &seen, fresh),
+            Some(1),
+            "the name decides"
+        );
     }
 
     /// A switchover scheduled for next week does not determine today's candidate.

@@ -1,7 +1,8 @@
 //! Tracks what every member knows about the last leader: its position, and how its lease ended.
 use super::holder_reports::HolderReports;
-use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::failover::bounds::saved::HandoverPoint;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::failover::{health, lease_history, wal_end};
@@ -24,9 +25,12 @@ pub struct LeaderSeen {
     /// Whether this daemon has been running since the cluster was created.
     saw_creation: bool,
     wal_end: Option<WalEnd>,
-    /// The handover token that the cluster's promotion depends on, until its timeline has begun.
-    handed_over_at: Option<(u32, Lsn)>,
-    /// The lease epoch and the last reported position of the standby leader, for the same time.
+    /// The position of the token that the promotion of this standby cluster depends on.
+    token: Option<(u32, Lsn)>,
+    /// The same position once the cluster has been promoted.
+    handover: Option<HandoverPoint>,
+    /// The lease epoch and the last reported position of the standby leader, until the promoted
+    /// cluster's timeline has begun.
     followed_to: Option<(u64, Lsn)>,
 }
 
@@ -62,18 +66,25 @@ impl LeaderSeen {
         self.applied_end = end;
     }
 
-    /// Remembers the handover token after an applied entry. The entry that promotes the cluster
-    /// discards the token, but the leader can still fail before its first write (P11).
+    /// Remembers the handover token after a change of the state. The entry that promotes the cluster
+    /// discards the token, but the leader can fail before its standbys have that WAL (P11).
     pub(crate) fn record_handover(&mut self, cluster: &ClusterState) {
         if let Some(standby) = &cluster.standby {
             let order = standby.order.clone().unwrap_or_default();
             // A site that abandons a handover continues from its own token.
             let own = cluster.handover.as_ref().filter(|_| !order.even_if_remote_writes);
-            self.handed_over_at = order.token.as_ref().or(own).map(|it| (it.timeline, it.lsn));
+            self.token = order.token.as_ref().or(own).map(|it| (it.timeline, it.lsn));
             self.followed_to.take_if(|(epoch, _)| *epoch != cluster.epoch);
         } else if !self.takes_over(cluster) {
-            (self.handed_over_at, self.followed_to) = (None, None);
+            (self.token, self.followed_to) = (None, None);
+        } else if let Some((timeline, lsn)) = self.token.take() {
+            self.handover = Some(HandoverPoint { binds_from: cluster.binds_from, timeline, lsn });
         }
+    }
+
+    /// Returns the point of the last known handover to this site. It may no longer apply.
+    pub(crate) fn handover(&self) -> Option<HandoverPoint> {
+        self.handover
     }
 
     /// Returns true from the recorded promotion of a standby cluster until its timeline has begun.
@@ -85,8 +96,10 @@ impl LeaderSeen {
 
     /// Returns true if the promotion of this member would lose WAL of a planned handover (P11).
     pub(super) fn lacks_handover(&self, cluster: &ClusterState, member: &Facts) -> bool {
-        let end = self.handed_over_at.filter(|_| self.takes_over(cluster));
-        member.sql.as_ref().is_some_and(|sql| Some((sql.timeline, sql.position())) < end)
+        let (Some(point), Some(sql)) = (self.handover, &member.sql) else { return false };
+        let timelines = self.last_leader(cluster).timelines(cluster);
+        point.applies_to(cluster, &timelines)
+            && point.is_beyond(&timelines, sql.timeline, sql.position())
     }
 
     /// Returns the position of the standby leader while the other site has had the last primary.
@@ -145,6 +158,7 @@ impl LeaderSeen {
     pub fn observe(&mut self, ctx: &Context, facts: &Facts) {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
             self.learn(facts.last_leader);
+            self.learn_handover(ctx.cluster, facts);
         }
         self.observe_wal_end(ctx, facts);
         if ctx.lease_is(facts.raft_id, ctx.cluster.epoch) {
@@ -218,6 +232,14 @@ impl LeaderSeen {
         let is_ours = |sql: &&SqlFacts| cluster.system_identifier() == Some(&sql.system_identifier);
         if let Some(sql) = sql.filter(is_ours) {
             self.last.at = self.last.at.max(sql.flush_lsn);
+        }
+    }
+
+    /// Adopts a reported handover, whose token may be in a part of the log that was compacted.
+    fn learn_handover(&mut self, cluster: &ClusterState, facts: &Facts) {
+        let Some(point) = FactAdditions::of(facts).handover else { return };
+        if self.handover != Some(point) && point.applies_to(cluster, &cluster.timelines) {
+            self.handover = Some(point);
         }
     }
 
@@ -373,6 +395,31 @@ mod tests {
         assert_eq!(bounds(&example.cluster), ([true, true, false], 620));
         example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(499) }]);
         assert_eq!(bounds(&example.cluster), ([false; 3], 499), "the operator has chosen a member");
+    }
+
+    /// The token is no longer in the log of the restarted arbiter. Promise P11.
+    #[test]
+    fn reported_handover_binds_successors_of_first_primary() {
+        let members = [(2, Member::default())].into();
+        let mut example =
+            Example::of(ClusterState { members, binds_from: 4, ..Default::default() });
+        example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(620) }]);
+        let (mut own, mut report) =
+            (LeaderSeen::default(), Facts { raft_id: 2, ..Facts::default() });
+        FactAdditions::of_mut(&mut report).handover =
+            Some(HandoverPoint { binds_from: 4, timeline: 3, lsn: Lsn(500) });
+        own.observe(&example.at(1), &report);
+        let lacks = |cluster: &ClusterState| {
+            [(3, 499), (4, 499), (3, 500), (4, 700)].map(|(timeline, lsn)| {
+                let sql = Some(SqlFacts { timeline, flush_lsn: Lsn(lsn), ..SqlFacts::default() });
+                own.lacks_handover(cluster, &Facts { sql, ..Facts::default() })
+            })
+        };
+        assert_eq!(lacks(&example.cluster), [true, true, false, false]);
+        let restored = ClusterState { binds_from: 5, ..example.cluster.clone() };
+        assert_eq!(lacks(&restored), [false; 4]);
+        example.cluster.timelines.record(5, &[Switch { timeline: 3, at: Lsn(400) }]);
+        assert_eq!(lacks(&example.cluster), [false; 4], "the operator has accepted the loss");
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::cluster::RaftId;
 use crate::cluster::consistency::must_be_named;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::failover::bounds::lower_bound::Sources;
 use crate::cluster::failover::eligibility::{Candidate, Election, Ineligible, eligible};
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::rank::furthest;
@@ -77,6 +78,8 @@ pub struct DryRun {
 pub(super) struct Contest<'a> {
     snapshot: &'a Snapshot<'a>,
     last: LastLeader,
+    /// An LSN that the last primary has reached, although no daemon may remember it.
+    lower_bound: Lsn,
     timelines: Timelines,
     pub(super) candidates: Vec<Candidate<'a>>,
 }
@@ -100,7 +103,15 @@ impl<'a> Contest<'a> {
         let mut candidates: Vec<Candidate> =
             members.map(|(id, member)| Candidate { id: *id, member, fresh: fresh(*id) }).collect();
         candidates.sort_by(|a, b| a.member.name.cmp(&b.member.name));
-        Contest { snapshot, last, timelines: last.timelines(cluster), candidates }
+        let sources = Sources {
+            cluster,
+            dynamic: snapshot.dynamic,
+            last,
+            reports: snapshot.view.facts.values().map(|heard| &*heard.facts).collect(),
+            fresh: candidates.iter().filter_map(|candidate| candidate.fresh).collect(),
+        };
+        let lower_bound = sources.lower_bound();
+        Contest { snapshot, last, lower_bound, timelines: last.timelines(cluster), candidates }
     }
 
     /// Returns the election for `candidate` under a failover request that names `wanted`.
@@ -114,7 +125,7 @@ impl<'a> Contest<'a> {
             cluster.lease.is_some() && is_current && sql.latest_end_lsn > Lsn(0)
         };
         let sql = candidate.fresh.and_then(valid_sql_facts).filter(streams);
-        let known = self.last.optime(cluster, &self.timelines);
+        let known = self.last.optime(cluster, &self.timelines).max(self.lower_bound);
         Election {
             cluster,
             dynamic: self.snapshot.dynamic,
@@ -145,14 +156,14 @@ impl<'a> Contest<'a> {
     }
 
     /// Returns the arbiter's verdict if the candidate lacks WAL of the site from which this cluster
-    /// is taking over. No report contains the end of that WAL.
+    /// has taken over.
     fn refusal_in_takeover(&self, candidate: &Candidate) -> Option<&'a Verdict> {
         let cluster = &self.snapshot.view.cluster;
         let takes_over = self.timelines.newest().unwrap_or(0) < cluster.binds_from;
-        let last = cluster.decisions.last().filter(|it| takes_over && it.winner.is_none())?;
+        let last = cluster.decisions.last().filter(|it| it.winner.is_none())?;
         let verdict = last.candidates().find(|it| it.member == candidate.member.name)?;
         let lags = verdict.outcome == "refused" && verdict.input::<u64>("lag_bytes").is_some();
-        (lags || verdict.input("lacks_handover") == Some(true)).then_some(verdict)
+        (takes_over && lags || verdict.input("lacks_handover") == Some(true)).then_some(verdict)
     }
 
     /// Returns why a cutover or a handover between sites excludes a reachable candidate.

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{self, DataDirectory, Facts};
+use crate::cluster::failover::bounds::saved::SavedPosition;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::failover::phases::LeaderChange;
@@ -349,4 +350,25 @@ fn refusal_during_promotion_of_site_is_explained() {
         assert!(outage.reasons().contains(reason), "{outage:?}");
         assert!(outage.remedy.starts_with("start n1, or accept the loss"), "{outage:?}");
     }
+}
+
+/// All daemons have restarted, and only n3 has saved the position of n1.
+#[test]
+fn lag_behind_saved_position_is_reported_with_failover_command() {
+    let mut fixture = after(unreachable());
+    let cluster = &mut fixture.view.cluster;
+    (cluster.lease, cluster.decisions) = (None, vec![grant(2, "n1", Vec::new())]);
+    fixture.sql(2).in_recovery = true;
+    facts::FactAdditions::of_mut(fixture.facts(3)).saved_position = Some(SavedPosition {
+        system_identifier: "7".into(),
+        epoch: 2,
+        primary: "n1".into(),
+        copy: 1,
+        timeline: 2,
+        lsn: Lsn(END + (64 << 20)),
+    });
+    let finding = format!("{:?}", fixture.finding("no_leader"));
+    let lag = format!("n2 is {} behind", crate::patroni::format::units::size(64 << 20));
+    let remedy = "start n1, or accept the loss: `surus ctl failover --candidate n2`";
+    assert!(finding.contains(&lag) && finding.contains(remedy), "{finding}");
 }

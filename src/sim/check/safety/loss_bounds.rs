@@ -1,28 +1,29 @@
 //! Checks P2's limits on asynchronous loss against the commits that clients saw, and not against
 //! what an arbiter has heard.
 //!
-//! Both limits rely on a wait for the last primary. They do not apply once that wait has timed out,
-//! or if the operator removes that member. The last commit before a clean stop is protected only if
-//! that member could lead again.
+//! Neither limit applies if the operator removes the last primary. The last commit before a clean
+//! stop is protected only while the wait for that member lasts, and if it could lead again.
 use crate::driver::facts;
 use crate::engine::world::World;
 use crate::model::client::Commit;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::postgres::wal::{RECORD_BYTES, Wal};
+use surus_pure::cluster::Millis;
 use surus_pure::cluster::failover::eligibility::{Ineligible, may_lead};
 use surus_pure::cluster::state::{ClusterState, Lease, Purpose};
 use surus_pure::config::{POLL_MS_MAX, SynchronousMode};
 
 /// Checks an automatic grant of `lease`, which is the newest entry of `state`.
 pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Option<String> {
-    let arbiter = world.hosts[world.arbiter()?].daemon.as_ref()?;
+    let arbiter_host = &world.hosts[world.arbiter()?];
+    let arbiter = arbiter_host.daemon.as_ref()?;
     let (dynamic, end) = (arbiter.core.dynamic(), &world.checks.lease_end);
     let last = world.client.commits.last().filter(|_| lease.purpose == Purpose::Lead)?;
     let primary = &world.hosts[last.node];
     let has_timed_out = world.ctx.now >= end.at + dynamic.primary_start_timeout_ms;
     let member = state.member_named(&primary.name);
-    if has_timed_out || member.is_none_or(|(id, _)| state.removing.contains_key(&id)) {
+    if member.is_none_or(|(id, _)| state.removing.contains_key(&id)) {
         return None;
     }
     let is_winner = |host: &&Host| host.raft_id == lease.holder && world.is_of_this_cluster(host);
@@ -39,6 +40,7 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
     let is_forked = primary.postgres.cluster().is_some_and(|it| it.wal.timeline() < wal.timeline());
     if is_next
         && stopped_cleanly
+        && !has_timed_out
         && !is_forked
         && !last.is_in(wal)
         && could_lead_again(world, state, primary, last)
@@ -48,10 +50,11 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
         ));
     }
     // An arbiter that was cut off from the primary has outlived a second failure.
-    let has_listened = arbiter.leader_heard_at + lease.ttl_ms >= last.at;
+    let heard_at = arbiter.leader_heard_at.max(heard_before_restart(world, arbiter_host));
+    let has_listened = heard_at + lease.ttl_ms >= last.at;
     let has_restarted = arbiter.core.last_leader().epoch == 0;
     let (gone, lag_max) = (old_loss(world, last, wal), world.checks.lag_max);
-    // A restarted arbiter learns the lag only from WAL that still exists.
+    // A restarted arbiter that has saved nothing learns the lag only from WAL that still exists.
     let mut copies = world.hosts.iter().filter_map(|host| host.postgres.cluster());
     let is_measurable = has_restarted && copies.any(|it| old_loss(world, last, &it.wal) < gone);
     (is_next && (is_measurable || has_listened) && gone > lag_max).then(|| {
@@ -60,6 +63,15 @@ pub(crate) fn granted(world: &World, state: &ClusterState, lease: &Lease) -> Opt
              last one, but only {lag_max} are allowed"
         )
     })
+}
+
+/// Returns the time of the last report of a primary that the host has had the chance to save. A
+/// revert of a host can void the saved position, or make a replica lag after the last save.
+fn heard_before_restart(world: &World, host: &Host) -> Millis {
+    if world.hosts.iter().any(|host| host.reverted_from > 0) {
+        return 0;
+    }
+    host.bounds_file.durable.leader_heard_at
 }
 
 /// Returns true if the arbiter has heard nothing from or about the primary since it started.
@@ -95,7 +107,6 @@ mod tests {
     use crate::inject::inject;
     use crate::plan::Plan;
     use crate::testing::run;
-    use surus_pure::cluster::Millis;
 
     fn run_for(world: &mut World, ms: Millis) {
         let until = world.ctx.now + ms;
