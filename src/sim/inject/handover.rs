@@ -1,5 +1,6 @@
 //! Operates two sites as the manual describes: with `demote-cluster`, a handover token and
-//! `promote-cluster`. If all hosts of this site lose power, the operator promotes the other site.
+//! `promote-cluster`. If this site loses its primary and its majority in a power failure, the
+//! operator promotes the other site.
 //!
 //! A handover continues after the faults have ended. A last one then makes this site the primary.
 use serde_json::json;
@@ -27,6 +28,8 @@ use surus_pure::problem::Problem;
 const REPEAT_MS: Millis = 1_000;
 /// The time from the return of a lost site until the operator demotes it, in ms.
 const NOTICES_MS: Millis = 20_000;
+/// The time from the loss of the majority until the operator gives up the remaining hosts, in ms.
+const GIVES_UP_MS: Millis = 1_000;
 /// In one of this many runs, the standby cluster settles before the last handover.
 const SETTLES_ONE_IN: u64 = 4;
 
@@ -71,11 +74,13 @@ pub(super) fn proceed(world: &mut World) {
     if world.checks.is_standby_cluster() {
         world.ctx.handover.standby_epoch = world.checks.epoch;
     }
+    let is_lost = is_site_lost(world);
     match world.remote.change {
         RoleSwap::None => follow_other_site(world),
         RoleSwap::Leaving(until) => promote_this_site(world, until),
-        RoleSwap::Away(_) if world.hosts.iter().all(|host| !host.powered) => {
+        RoleSwap::Away(_) if is_lost => {
             world.ctx.handover.takeover = Some(world.checks.epoch);
+            world.ctx.handover.has_later_failover = false;
             promote_other_site(world, "the other site is promoted, because this site is lost");
         }
         RoleSwap::Away(until) if world.ctx.now >= until && world.ctx.handover.stream.is_some() => {
@@ -84,6 +89,22 @@ pub(super) fn proceed(world: &mut World) {
         RoleSwap::Away(_) => {}
         RoleSwap::Returning => hand_back(world),
     }
+}
+
+/// Returns true if all hosts are without power, or if the others have no primary and no majority.
+fn is_site_lost(world: &mut World) -> bool {
+    let is_stranded = |host: &Host| {
+        let Some(daemon) = &host.daemon else { return !host.postgres.runs_as_primary() };
+        let voters = daemon.core.group().map(|group| group.voters()).unwrap_or_default();
+        let is_down = |it: &&Host| !it.powered && voters.contains(&it.raft_id);
+        let lacks_majority = 2 * world.hosts.iter().filter(is_down).count() >= voters.len();
+        let may_start_primary = daemon.core.live_lease(host.local(&world.ctx)).is_some();
+        lacks_majority && !may_start_primary && !host.postgres.runs_as_primary()
+    };
+    let powered = world.hosts.iter().filter(|host| host.powered).count();
+    let is_down = powered < world.hosts.len() && world.hosts.iter().all(is_stranded);
+    let down_ms = world.checks.duration_of("the site has no majority", is_down, world.ctx.now);
+    powered == 0 || down_ms >= GIVES_UP_MS
 }
 
 fn enter(world: &mut World, stage: RoleSwap, text: &str) {

@@ -266,7 +266,7 @@ fn inject_host(world: &mut World, fault: Fault) {
 fn inject_site(world: &mut World, fault: Fault) {
     match fault {
         Fault::RemoteDown { ms } => {
-            world.remote.up = false;
+            sites::remote_fails(world);
             schedule(world, ms, Fault::RemoteBack);
         }
         Fault::RemoteReplaced { ms } => {
@@ -274,7 +274,7 @@ fn inject_site(world: &mut World, fault: Fault) {
             schedule(world, ms, Fault::RemoteBack);
         }
         Fault::RemoteBack => sites::remote_returns(world),
-        Fault::SectionSlips { ms } => {
+        Fault::SectionSlips { ms } if world.remote.up => {
             operator::remove_section(world);
             schedule(world, ms, Fault::SectionBack);
         }

@@ -8,6 +8,7 @@ use super::handover;
 use super::operator::{remove_section, write_section};
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
+use crate::fault::Fault;
 use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
 use crate::postgres::wal::Wal;
@@ -18,6 +19,8 @@ use surus_pure::flow::node::State;
 const LATE_EDIT_MS: Millis = 40_000;
 /// The time after the end of the faults within which diverged members must be repaired, in ms.
 const REPAIR_MS_MAX: Millis = 100_000;
+/// The time after which a refused promotion must no longer take effect, in ms.
+const REFUSAL_MS: Millis = 1_000;
 
 /// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
@@ -26,8 +29,36 @@ pub fn remote_writes(world: &mut World) {
         true => handover::proceed(world),
         false => continue_role_swap(world),
     }
+    refusal_ms(world);
     end_split_brain(world);
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
+}
+
+/// Begins an outage of the other site. In a run that removes `standby_cluster` by mistake, the
+/// outage requires a refused promotion, because any other request correctly succeeds in an outage.
+pub(super) fn remote_fails(world: &mut World) {
+    let mut faults = world.ctx.plan.faults.iter();
+    let slips = faults.any(|(_, fault)| matches!(fault, Fault::SectionSlips { .. }));
+    if !slips || refusal_ms(world) >= REFUSAL_MS {
+        world.remote.up = false;
+    }
+}
+
+/// Returns how long a working arbiter has known that the other site has accepted writes since the
+/// request for a promotion.
+fn refusal_ms(world: &mut World) -> Millis {
+    let works = |at: &usize| !world.hosts[*at].frozen && !world.network.is_suspended(*at);
+    let arbiter = world.arbiter().filter(works).and_then(|at| world.hosts[at].daemon.as_ref());
+    let is_refused = arbiter.is_some_and(|daemon| {
+        let (core, cluster) = (&daemon.core, daemon.core.cluster());
+        let is_idle = core.group().is_some_and(|group| group.log().last().0 == cluster.applied);
+        let is_current = is_idle && cluster.applied == world.checks.applied;
+        let polls = core.received_facts().values().filter_map(|it| it.facts.remote.as_deref());
+        let mut polls = polls.filter(|poll| poll.config_version == cluster.config_version);
+        let finds_primary = polls.any(|poll| cluster.has_other_primary(poll));
+        core.dynamic().leaves_standby && is_current && finds_primary
+    });
+    world.checks.duration_of("the promotion is refused", is_refused, world.ctx.now)
 }
 
 /// Ends an outage of the other site. After every second outage, the site has failed over and lost

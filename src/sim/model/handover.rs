@@ -22,6 +22,8 @@ pub(crate) struct Handover {
     /// The lease epoch in which this site was lost and the other site took over. It is `None` again
     /// once this site is demoted.
     pub takeover: Option<u64>,
+    /// Whether the operator has requested a failover in this site since the last takeover.
+    pub has_later_failover: bool,
     /// The node from which the other site streams, and the end of the WAL that it has received.
     pub stream: Option<(usize, Lsn)>,
 }

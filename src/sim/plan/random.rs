@@ -218,7 +218,8 @@ impl Plan {
     }
 
     /// Gives two in three standby clusters a peer, unless their section is removed by mistake. A
-    /// third of those lose the power of all hosts during a role swap.
+    /// third of those lose power during a role swap. One host may survive, and a failover may be in
+    /// progress.
     fn pair_sites(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x9EE2_517E);
         let slips = self.faults.iter().any(|(_, it)| matches!(it, Fault::SectionSlips { .. }));
@@ -231,16 +232,35 @@ impl Plan {
             _ => None,
         });
         let Some(at) = swap.filter(|_| rng.below(3) == 0) else { return };
-        for node in 0..self.nodes {
-            let ms = rng.between(500, 2 * self.ttl_ms);
+        let survivor = rng.in_thousand(500).then(|| rng.below(self.nodes));
+        let ms_min = if survivor.is_some() { 1_500 } else { 500 };
+        for node in (0..self.nodes).filter(|node| survivor != Some(*node)) {
+            let ms = rng.between(ms_min, 3 * self.ttl_ms);
             self.faults.push((at, Fault::PowerCut { target: Target::Node(node), ms }));
             self.heal_at = self.heal_at.max(at + ms);
         }
+        if rng.in_thousand(400) {
+            let target = Target::Node(rng.below(self.nodes));
+            let failover = Fault::Order { target, failover: true, in_ms: 0 };
+            self.faults.push((at - rng.between(1, 2_500), failover));
+        }
+    }
+
+    /// Lets the other site fail while `standby_cluster` is removed by mistake, if that happens once.
+    fn fail_remote_after_refusal(&mut self) {
+        let mut rng = Rng::new(self.seed ^ 0x4E1D_517E);
+        let is_slip = |fault: &Fault| matches!(fault, Fault::SectionSlips { .. });
+        let mut slips = self.faults.iter_mut().filter(|(_, fault)| is_slip(fault));
+        let (Some((at, slip)), None) = (slips.next(), slips.next()) else { return };
+        let (fails_at, ms) = (*at + rng.between(3_000, 9_000), rng.between(1_000, 6_000));
+        *slip = Fault::SectionSlips { ms: fails_at + ms - *at };
+        self.faults.push((fails_at, Fault::RemoteDown { ms }));
+        self.heal_at = self.heal_at.max(fails_at + ms + 1_000);
     }
 
     /// Turns the plan into a standby cluster. Either the remote site fails and returns, or the
-    /// `standby_cluster` section is removed by mistake. A run never has both, because removing the
-    /// section while the remote is down correctly causes a promotion.
+    /// `standby_cluster` section is removed by mistake. Removing the section while the remote is
+    /// down correctly causes a promotion.
     fn follow_another_site(&mut self, rng: &mut Rng) {
         self.standby = true;
         self.config["standby_cluster"] = standby_section();
@@ -264,6 +284,7 @@ impl Plan {
             };
             self.faults.push((at, fault));
         }
+        self.fail_remote_after_refusal();
     }
 }
 

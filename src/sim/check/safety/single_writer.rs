@@ -29,15 +29,9 @@ pub fn single_writer(world: &World) -> Option<String> {
 pub fn single_writing_site(world: &World) -> Option<String> {
     let remote = &world.remote;
     let writes = world.other_site_writes() && remote.is_available() && !remote.by_mistake;
-    // An operator's failover makes a returning site a second primary.
-    let is_forced = |epoch| {
-        world
-            .checks
-            .failovers
-            .union(&world.checks.requested_failovers)
-            .any(|(after, _)| *after >= epoch)
-    };
-    if !writes || world.ctx.handover.takeover.is_some_and(is_forced) {
+    // Only a failover that is requested after the takeover makes a returning site a second primary.
+    let handover = &world.ctx.handover;
+    if !writes || handover.takeover.is_some() && handover.has_later_failover {
         return None;
     }
     let writer = world.hosts.iter().find(|host| world.may_commit(host))?;
