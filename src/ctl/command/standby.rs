@@ -1,7 +1,7 @@
 //! `promote-cluster` and `demote-cluster`: swap the roles of two sites.
 //!
 //! Both commands wait for the outcome until a timeout. On timeout they report what the cluster is
-//! waiting for, and the request remains active.
+//! waiting for, and the request remains active. A promotion that is held fails immediately.
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,6 +26,19 @@ const HANDOVER_POLL: Duration = Duration::from_millis(20);
 const CHECK: &str = "/check-demotion";
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// The words for the timeout of a command.
+struct Wording {
+    participle: &'static str,
+    consequence: &'static str,
+}
+
+const PROMOTION: Wording = Wording {
+    participle: "promoted",
+    consequence: "the request remains active until `surus ctl demote-cluster` cancels it",
+};
+const DEMOTION: Wording =
+    Wording { participle: "demoted", consequence: "the request remains active" };
+
 pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     let (scope, body) = select::cluster(client, task.cluster.as_deref())?;
     let wait = task.timeout.as_deref().map(duration).transpose()?;
@@ -49,10 +62,17 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     }
     let options = json!({"token": task.token, "even_if_remote_writes": task.even_if_remote_writes});
     check_accepted(client.change("POST", "/promote-cluster", Some(&options))?)?;
-    wait_for_outcome(client, &scope, wait, "promoted", |body| {
+    let earlier_hold = body.surus.standby.as_ref().and_then(|it| it.promotion_hold);
+    wait_for_outcome(client, &scope, wait, &PROMOTION, |body| {
+        let standby = body.surus.standby.clone().unwrap_or_default();
+        // A member that has not applied the request still shows the hold of an earlier request.
+        if standby.promotion_hold > earlier_hold {
+            let why = standby.promotion_waits_for.unwrap_or_default();
+            return Some(Err(Stop::Error(format!("the cluster was not promoted: {why}"))));
+        }
         let new = leader(body, "promotion").ok()?;
         let done = new.row.is_primary() && new.row.state == "running";
-        done.then(|| successfully("promoted"))
+        done.then(|| Ok(successfully("promoted")))
     })
 }
 
@@ -92,16 +112,18 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     }
     let change = json!({"standby_cluster": section});
     check_accepted(client.change("PATCH", "/config", Some(&change))?)?;
-    wait_for_outcome(client, &scope, wait, "demoted", |body| {
+    wait_for_outcome(client, &scope, wait, &DEMOTION, |body| {
         let standby = body.surus.standby.clone().unwrap_or_default();
         if is_pending {
             let is_canceled = standby.promotion_waits_for.is_none() && leads_standbys(body);
-            return is_canceled.then(|| String::from("The pending promotion is canceled"));
+            return is_canceled.then(|| Ok(String::from("The pending promotion is canceled")));
         }
         let is_done = follows_other_site(body, old.as_ref(), task.host.is_some());
         is_done.then(|| match standby.accepts_writes() == Some(true) {
-            true => successfully("demoted"),
-            false => demotion_message(standby.handover_token.as_deref()) + &archive_warnings(body),
+            true => Ok(successfully("demoted")),
+            false => {
+                Ok(demotion_message(standby.handover_token.as_deref()) + &archive_warnings(body))
+            }
         })
     })
 }
@@ -218,8 +240,8 @@ fn wait_for_outcome(
     client: &Client,
     scope: &str,
     wait: Option<Duration>,
-    what: &str,
-    done: impl Fn(&Cluster) -> Option<String>,
+    wording: &Wording,
+    done: impl Fn(&Cluster) -> Option<Outcome<String>>,
 ) -> Outcome {
     let (started, mut steps) = (Instant::now(), StepWatch::begin());
     let (mut last_reported, mut report_at) = (String::new(), started);
@@ -227,7 +249,8 @@ fn wait_for_outcome(
         let asked_at = Instant::now();
         let (body, mut interval) = (listing(client), POLL);
         if let Ok(body) = &body {
-            if let Some(text) = done(body) {
+            if let Some(outcome) = done(body) {
+                let text = outcome?;
                 select::print(scope, body);
                 line(&text);
                 return Ok(());
@@ -250,8 +273,10 @@ fn wait_for_outcome(
             let why =
                 if last_reported.is_empty() { "no member is reachable" } else { &last_reported };
             return Err(Stop::Error(format!(
-                "the cluster was not {what} within {} s: {why}; the request remains active",
-                wait.unwrap_or(started.elapsed()).as_secs()
+                "the cluster was not {} within {} s: {why}; {}",
+                wording.participle,
+                wait.unwrap_or(started.elapsed()).as_secs(),
+                wording.consequence
             )));
         }
         thread::sleep(interval);

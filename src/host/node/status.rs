@@ -47,6 +47,8 @@ fn fill_additions(facts: &mut Facts, seen: &LocalState) {
     }
     if let Some(activity) = &seen.remote_hosts.activity {
         FactAdditions::of_mut(facts).remote_activity = Some(activity.clone());
+        FactAdditions::of_mut(facts).unlisted_primary_responds =
+            seen.remote_hosts.unlisted.responds();
     }
     if let Some(step) = crate::progress::current() {
         FactAdditions::of_mut(facts).step = Some(step);

@@ -4,11 +4,12 @@
 //! editing mistake would then create two primaries. The cluster continues to follow its remote
 //! until the leader has observed that the remote no longer accepts writes, or until the operator
 //! forces the promotion. The leader then records this in the Raft log, and is promoted only
-//! afterwards.
+//! afterwards. A request that finds the remote writable must be repeated ([`hold`]).
 pub mod activity;
 pub mod application_name;
 pub mod choice;
 pub mod handover;
+pub mod hold;
 pub mod outage;
 pub mod peer;
 pub mod relay;

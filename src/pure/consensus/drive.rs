@@ -3,7 +3,7 @@ use raft::eraftpb::{Entry, EntryType, HardState};
 
 use super::arbiter::Arbiter;
 use super::context::Context;
-use super::election::{LeaderSeen, ending};
+use super::election::{LeaderSeen, ending, peer_check};
 use super::event::ConsensusEvent;
 use super::io::Output;
 use super::membership::MembershipTools;
@@ -15,6 +15,7 @@ use super::raft::log::MemoryLog;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
 use crate::cluster::RaftId;
+use crate::cluster::standby::hold;
 
 impl Consensus {
     pub(super) fn settle(&mut self) {
@@ -26,6 +27,7 @@ impl Consensus {
         }
         self.hold_lease();
         self.repeat_release();
+        self.hold_promotion();
         self.arbitrate();
         self.maintain_membership();
         self.drain();
@@ -160,6 +162,20 @@ impl Consensus {
         }
     }
 
+    /// Proposes the hold of a promotion. Only an arbiter that has applied its whole log knows the
+    /// state to which its next entry is applied.
+    fn hold_promotion(&mut self) {
+        let ctx = context_of!(self);
+        let is_current = self.raft.group().map(Group::last_index) == Some(ctx.cluster.applied);
+        if !ctx.dynamic.leaves_standby || !ctx.role.is_settled || !is_current {
+            return;
+        }
+        let reports = self.gossip.received().values().map(|report| &*report.facts);
+        if let Some(command) = hold::due_command(ctx.cluster, reports) {
+            self.raft.put(&ctx, command);
+        }
+    }
+
     fn arbitrate(&mut self) {
         let ctx = context_of!(self);
         let early = self.arbiter.as_mut().filter(|_| ctx.role.is_settled);
@@ -186,7 +202,8 @@ impl Consensus {
                 ending::explain(&ctx, sources, self.agreed.ending(), command);
             }
             let timed = arbiter.time(&ctx, &self.gossip);
-            for command in due.into_iter().chain(timed) {
+            let cancels = due.as_ref().and_then(|it| peer_check::cancellation(ctx.cluster, it));
+            for command in cancels.into_iter().chain(due).chain(timed) {
                 self.raft.put_entry(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
             }
         }

@@ -63,6 +63,8 @@ impl Consensus {
     fn step(&mut self, now: Millis, handle: impl FnOnce(&mut Consensus)) -> Step {
         self.clock.now = self.clock.now.max(now);
         self.agreed.missed.record_input(self.clock.now);
+        let has_quorum = self.raft.has_quorum(self.clock.now, self.ttl_ms());
+        self.continuity.update(self.agreed.cluster(), has_quorum);
         if !self.out.is_halted() {
             handle(self);
             self.settle();
@@ -142,6 +144,7 @@ impl Consensus {
         }
         self.add_bounds(&mut facts);
         self.requests.annotate(&mut facts);
+        self.continuity.annotate(&context_of!(self), &self.gossip, self.raft.voters(), &mut facts);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
         let is_leaving = facts.leaving || self.requests.is_leaving();
         let own = self.gossip.describe(&context_of!(self), facts, is_leaving);
@@ -170,6 +173,7 @@ impl Consensus {
         if self.gossip.is_newer(&ctx, &facts) && !self.gossip.is_misnamed(&ctx, &facts) {
             self.evidence.seen.observe(&ctx, &facts);
             self.saved.position.take_if(|saved| is_replaced(saved, ctx.cluster, &facts));
+            self.continuity.observe(&facts);
             self.gossip.receive(&ctx, &mut self.out, facts);
         }
     }

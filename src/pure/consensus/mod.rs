@@ -31,6 +31,7 @@ use std::collections::BTreeMap;
 use apply::AppliedState;
 use arbiter::{Arbiter, Evidence};
 use context::{Context, Settings};
+use election::peer_check::Continuity;
 use io::{Options, Outbox};
 use lease::{Holder, ProposedRelease};
 use membership::founding_record::FoundingRecord;
@@ -80,6 +81,8 @@ pub struct Consensus {
     evidence: Evidence,
     /// The WAL positions that an earlier daemon run has saved.
     saved: SavedBounds,
+    /// Whether the other site may have taken over.
+    continuity: Continuity,
     /// The start time of this daemon run and the Raft log index that it must apply to catch up.
     /// `None` if this node was not in a cluster before.
     returned: Option<(Millis, u64)>,
@@ -131,6 +134,7 @@ impl Consensus {
             arbiter: None,
             evidence: Evidence::default(),
             saved: SavedBounds::default(),
+            continuity: Continuity::default(),
             returned: log.as_ref().map(|log| (now, log.last().0)),
             has_forked_log: false,
             out: Outbox::default(),

@@ -1,13 +1,26 @@
 //! Findings about the other site: the remote of a standby cluster, or `peer_cluster`.
 use super::{Finding, critical, warning};
 use crate::cluster::facts::{FactAdditions, Facts};
-use crate::cluster::standby::is_handing_over;
 use crate::cluster::standby::peer::demotion_command;
 use crate::cluster::standby::remote::RemoteRelation;
+use crate::cluster::standby::{hold, is_handing_over};
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::standby::leader;
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
+    held_promotion(snapshot).into_iter().chain(poll_findings(snapshot)).collect()
+}
+
+fn held_promotion(snapshot: &Snapshot) -> Option<Finding> {
+    let section = snapshot.dynamic.standby_cluster.as_ref()?;
+    let text = "the promotion of this standby cluster is held, because the other site accepted \
+                writes after the request";
+    hold::is_held(&snapshot.view.cluster)
+        .then(|| warning("held_promotion", text, hold::remedy(section)))
+}
+
+/// Returns the findings of the leader's last poll.
+fn poll_findings(snapshot: &Snapshot) -> Vec<Finding> {
     let Some(leader) = leader(snapshot) else { return Vec::new() };
     if !snapshot.in_standby_cluster() {
         return Vec::from_iter(peer(snapshot, leader));

@@ -11,6 +11,7 @@ use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby::activity::check_promotion;
 use crate::cluster::standby::handover::Token;
+use crate::cluster::standby::hold;
 use crate::cluster::standby::remote::{RemoteRelation, relation};
 use crate::cluster::state::Order;
 use crate::postgres::wal::lsn::Lsn;
@@ -24,7 +25,8 @@ pub fn own(snapshot: &Snapshot) -> Option<Value> {
 pub(super) fn remote(snapshot: &Snapshot) -> Option<Remote> {
     let section = snapshot.dynamic.standby_cluster.as_ref()?;
     let facts = leader(snapshot).and_then(|facts| facts.remote.as_deref());
-    let token = snapshot.view.cluster.handover.as_ref().filter(|it| it.timeline > 0);
+    let cluster = &snapshot.view.cluster;
+    let token = cluster.handover.as_ref().filter(|it| it.timeline > 0);
     Some(Remote {
         remote: section.address(),
         slot: section.primary_slot_name.clone(),
@@ -38,6 +40,7 @@ pub(super) fn remote(snapshot: &Snapshot) -> Option<Remote> {
         }),
         handover_token: token.map(ToString::to_string),
         promotion_waits_for: waits_for(snapshot),
+        promotion_hold: hold::is_held(cluster).then_some(cluster.config_version),
     })
 }
 

@@ -27,17 +27,18 @@ pub(crate) fn may_become_primary(world: &mut World, at: usize) -> bool {
     !poll(world, at, &address)
 }
 
-/// Lets the daemon look for a leader in service. Returns `None` in a run without another site.
+/// Lets the daemon read the members' reports. Returns `None` in a run without another site.
 fn observe_members(world: &mut World, at: usize) -> Option<&mut Daemon> {
     let now = world.hosts[at].local(&world.ctx);
     let daemon = world.hosts[at].daemon.as_mut().filter(|_| world.ctx.plan.has_peer())?;
-    daemon.peer.is_returning(daemon.core.reports(now).all());
+    let core = &daemon.core;
+    daemon.peer.observe(core.cluster(), core.id(), core.reports(now).all());
     Some(daemon)
 }
 
-/// Polls the peer. Returns true if it accepts writes.
+/// Polls the peer. Returns true if any member has found that it accepts writes.
 fn poll(world: &mut World, at: usize, address: &StandbyCluster) -> bool {
     let Some(Daemon { core, peer, .. }) = &mut world.hosts[at].daemon else { return false };
     peer.record(core.cluster(), poll_remote(&world.remote, address.address(), 0));
-    peer.peer_writes(core.cluster())
+    peer.is_found_writable(core.cluster())
 }

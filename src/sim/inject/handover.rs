@@ -181,7 +181,7 @@ fn promote_other_site(world: &mut World, text: &str) {
 }
 
 /// Sends a command to the arbiter. A forwarded duplicate could arrive after the next command.
-fn send(world: &mut World, command: Command) {
+pub(super) fn send(world: &mut World, command: Command) {
     let is_due = world.ctx.now >= world.ctx.handover.next_command_at;
     let Some(at) = world.arbiter().filter(|_| is_due) else { return };
     if !world.hosts[at].frozen && !world.network.is_suspended(at) {

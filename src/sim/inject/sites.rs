@@ -13,6 +13,9 @@ use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::standby::hold;
+use surus_pure::cluster::state::Order;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::flow::node::State;
 
 /// The time after the end of the faults during which an earlier edit may still arrive, in ms.
@@ -30,8 +33,17 @@ pub fn remote_writes(world: &mut World) {
         false => continue_role_swap(world),
     }
     refusal_ms(world);
+    repeat_held_promotion(world);
     end_split_brain(world);
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
+}
+
+/// Repeats a held promotion once the operator has stopped the writes of the other site.
+fn repeat_held_promotion(world: &mut World) {
+    let is_wanted = !world.remote.writable && world.remote.change != RoleSwap::Returning;
+    if is_wanted && world.checks.state.as_ref().is_some_and(hold::is_held) {
+        handover::send(world, Command::PromoteCluster { order: Order::default() });
+    }
 }
 
 /// Begins an outage of the other site. In a run that removes `standby_cluster` by mistake, the
@@ -39,7 +51,8 @@ pub fn remote_writes(world: &mut World) {
 pub(super) fn remote_fails(world: &mut World) {
     let mut faults = world.ctx.plan.faults.iter();
     let slips = faults.any(|(_, fault)| matches!(fault, Fault::SectionSlips { .. }));
-    if !slips || refusal_ms(world) >= REFUSAL_MS {
+    let is_held = world.checks.state.as_ref().is_some_and(hold::is_held);
+    if !slips || is_held || refusal_ms(world) >= REFUSAL_MS {
         world.remote.up = false;
     }
 }
@@ -178,8 +191,10 @@ pub fn hand_over(world: &mut World) {
 /// Checks P7: once faults have ended, every member of a standby cluster returns to the history of
 /// the other site. Returns true while that may still happen.
 fn awaits_repair(world: &mut World) -> bool {
-    let follows = newest(&world.hosts)
-        .is_some_and(|core| core.cluster().standby.is_some() && !core.dynamic().leaves_standby);
+    let follows = newest(&world.hosts).is_some_and(|core| {
+        let is_promoting = core.dynamic().leaves_standby && !hold::is_held(core.cluster());
+        core.cluster().standby.is_some() && !is_promoting
+    });
     if !follows || !world.remote.writable {
         return false;
     }

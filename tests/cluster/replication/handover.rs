@@ -61,7 +61,8 @@ fn omit_primary_from_list(a: &Cluster, b: &Cluster) {
     follow(b, Value::Null);
     wait_until("the refusal", 60, || {
         assert_eq!(b.writable(), None, "both sites accept writes");
-        status(b)["promotion_waits_for"].to_string().contains(&finding)
+        let why = status(b)["promotion_waits_for"].to_string();
+        why.contains(&finding) && why.contains("the promotion is held")
     });
     replicate(a, b, 4);
     assert!(run(b, &sites::demotion(a)).contains("promotion is canceled"));

@@ -186,7 +186,7 @@ fn standby_cluster_follows_and_is_not_promoted_by_accident() {
 }
 
 /// Removes the `standby_cluster` section while the remote accepts writes. The only effect must be a
-/// message that the promotion is waiting.
+/// message that the promotion is held.
 fn assert_promotion_waits_for_remote(remote_site: &Cluster, local_site: &Cluster, leader: usize) {
     let section =
         http::get_json(&local_site.nodes[leader].rest(), "/config").expect("one")["standby_cluster"]
@@ -199,9 +199,10 @@ fn assert_promotion_waits_for_remote(remote_site: &Cluster, local_site: &Cluster
     wait_until("the rows on the standby site", 10, || rows(local_site, leader) == 20);
     assert_eq!(code(local_site, leader, "/standby_leader"), 200);
     assert_eq!(local_site.writable(), None);
-    let (failed, output) =
-        local_site.ctl(leader, &["promote-cluster", "site-b", "--force", "--timeout", "2"]);
-    assert!(failed == 1 && output.contains("the request remains active"), "{output}");
+    let (failed, output) = local_site.ctl(leader, &["promote-cluster", "site-b", "--force"]);
+    assert!(failed == 1 && output.contains("was not promoted: the remote"), "{output}");
+    let findings = local_site.ctl(leader, &["doctor"]).1;
+    assert!(findings.contains("is held") && findings.contains("demote-cluster"), "{findings}");
     assert!(local_site.ctl(leader, &["list"]).1.contains("Promotion pending: the remote"));
     assert_eq!(patch(local_site, leader, json!({"standby_cluster": section})).0, 200);
     wait_until("the pending promotion to be withdrawn", 10, || {

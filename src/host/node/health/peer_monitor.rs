@@ -17,12 +17,12 @@ use surus_pure::problem::{Problem, problem};
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The additional time for finding a primary that the list of hosts lacks.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// The interval between polls while this daemon has seen no leader in service.
+/// The interval between polls while this member awaits a leader.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The number of intervals between the leader's polls.
 const LEADER_INTERVALS: u32 = 5;
 
-/// Polls the peer while this node is the leader or has seen none in service.
+/// Polls the peer while this node is the leader or awaits one.
 #[derive(Default)]
 pub(crate) struct PeerMonitor {
     /// The number of rounds until the next poll.
@@ -38,13 +38,14 @@ impl Task for PeerMonitor {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let (is_returning, view) = (is_returning(context), context.view());
+        observe_members(context);
+        let (awaits_leader, view) = (context.seen.borrow().peer.awaits_leader(), context.view());
         let peer = context.seen.borrow().peer.watched(&view.cluster, view.lease.held);
         match peer {
-            Some(_) if self.skipped > 0 => self.skipped -= 1,
+            Some(_) if self.skipped > 0 && !awaits_leader => self.skipped -= 1,
             Some(peer) => {
                 poll(context, &peer).await;
-                self.skipped = if is_returning { 0 } else { LEADER_INTERVALS - 1 };
+                self.skipped = if awaits_leader { 0 } else { LEADER_INTERVALS - 1 };
             }
             None => (context.seen.borrow_mut().peer.poll, self.skipped) = (None, 0),
         }
@@ -52,17 +53,16 @@ impl Task for PeerMonitor {
     }
 }
 
-/// Returns true until this daemon has seen a primary or a standby leader of its own cluster.
-fn is_returning(context: &NodeContext) -> bool {
+fn observe_members(context: &NodeContext) {
     let view = context.view();
     let reports = context.reports(&view);
-    context.seen.borrow_mut().peer.is_returning(reports.all())
+    context.seen.borrow_mut().peer.observe(&view.cluster, view.own_id, reports.all());
 }
 
-/// Polls the peer and publishes the result. Returns true if the peer accepts writes.
-async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
+/// Polls the peer and publishes the result.
+async fn poll(context: &NodeContext, peer: &StandbyCluster) {
     let choice = choose(context, peer, POLL_TIMEOUT).await;
-    let Some(choice) = choice.or_unknown("poll the other site") else { return false };
+    let Some(choice) = choice.or_unknown("poll the other site") else { return };
     let (search, primary) = if suggests_unlisted_primary(&context.view().cluster, &choice.facts) {
         let known = context.seen.borrow().peer.unlisted.address().cloned();
         // The first search delays the start of a primary. Later ones also poll the known primary.
@@ -87,7 +87,6 @@ async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
     if state.record(&view.cluster, facts) {
         context.wake.poll.notify_one();
     }
-    writes
 }
 
 /// Checks that this node may start to accept writes.
@@ -95,14 +94,16 @@ async fn poll(context: &NodeContext, peer: &StandbyCluster) -> bool {
 /// # Errors
 /// Returns an error if the other site has taken over, unless the operator has named this node.
 pub(crate) async fn may_become_primary(context: &NodeContext) -> Result<(), Problem> {
-    is_returning(context);
+    observe_members(context);
     let peer = context.seen.borrow().peer.to_ask_first(&context.view().cluster);
     let Some(peer) = peer else { return Ok(()) };
     if context.server()?.inspect().await?.running_as_primary {
         return Ok(());
     }
-    match poll(context, &peer).await {
-        true => Err(problem!("the other site, {}, accepts writes (peer_cluster)", peer.address())),
-        false => Ok(()),
+    poll(context, &peer).await;
+    observe_members(context);
+    if context.seen.borrow().peer.is_found_writable(&context.view().cluster) {
+        return Err(problem!("the other site, {}, accepts writes (peer_cluster)", peer.address()));
     }
+    Ok(())
 }

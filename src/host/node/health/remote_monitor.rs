@@ -20,6 +20,7 @@ use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
 use surus_pure::cluster::standby::activity::{Activity, CONFIRMATION_MS, Search, check_promotion};
 use surus_pure::cluster::standby::choice::{Preference, is_standby};
 use surus_pure::cluster::standby::handover::Token;
+use surus_pure::cluster::standby::hold;
 use surus_pure::cluster::standby::outage;
 use surus_pure::cluster::standby::remote::RemoteRelation;
 use surus_pure::cluster::standby::repair::outdated_record;
@@ -111,7 +112,7 @@ async fn inspect_and_wait(context: &Rc<NodeContext>, target: &InspectionTarget) 
 }
 
 fn awaited_token(context: &NodeContext) -> Option<Token> {
-    context.view().cluster.standby.as_ref()?.order.as_ref()?.token.clone()
+    hold::awaited_token(&context.view().cluster).cloned()
 }
 
 /// Polls the local server more often while it replays the end of a demoted site's WAL, because no

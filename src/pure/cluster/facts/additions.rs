@@ -46,6 +46,13 @@ pub struct FactAdditions {
     /// What the standbys of the other site show to a standby leader that finds no primary there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_activity: Option<Activity>,
+    /// Whether a primary that `standby_cluster.host` lacks has answered the last poll.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unlisted_primary_responds: bool,
+    /// Whether the member must poll `peer_cluster` before it starts a primary, because it has seen
+    /// no leader in service since its start or a loss of the majority. The consensus sets it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_leader: bool,
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,

@@ -2,6 +2,7 @@
 //!
 //! Its primary can be missing from `standby_cluster.host`, or be unreachable from this site. A
 //! demoted site and a site that has lost its primary also consist of standbys, but their WAL ends.
+use super::hold;
 use crate::cluster::Millis;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::ClusterState;
@@ -77,6 +78,11 @@ impl UnlistedPrimary {
         self.address.as_ref()
     }
 
+    /// Returns true if the last search has found a primary.
+    pub fn responds(&self) -> bool {
+        self.address.is_some() && self.failing_since.is_none()
+    }
+
     /// Records the result of a search.
     pub fn record(&mut self, now: Millis, search: Search) {
         match search {
@@ -96,6 +102,9 @@ pub fn check_promotion(
     section: &StandbyCluster,
     leader: Option<&Facts>,
 ) -> Result<(), Problem> {
+    if hold::is_held(cluster) {
+        return Err(hold::problem(cluster, section, leader));
+    }
     let remote = leader.and_then(|facts| facts.remote.as_deref());
     cluster.may_be_promoted(section, leader.and_then(|facts| facts.sql.as_ref()), remote)?;
     let order = cluster.standby.as_ref().and_then(|it| it.order.clone()).unwrap_or_default();
@@ -155,6 +164,16 @@ mod tests {
         assert!(counts(60, Search::Failed) && counts(79, Search::Failed));
         assert!(!counts(80, Search::Failed), "the primary is lost");
         assert!(counts(81, found()) && counts(82, Search::Failed) && !counts(83, Search::Absent));
+    }
+
+    /// Otherwise a promotion after the loss of that primary would be held.
+    #[test]
+    fn primary_responds_only_until_a_search_fails() {
+        let mut primary = UnlistedPrimary::default();
+        primary.record(0, Search::Found(HostPort::default()));
+        assert!(primary.responds());
+        primary.record(1_000, Search::Failed);
+        assert!(primary.address().is_some() && !primary.responds());
     }
 
     #[test]

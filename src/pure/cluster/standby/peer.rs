@@ -1,12 +1,12 @@
 //! Keeps two sites from both accepting writes: the check before a demotion, and `peer_cluster`.
 //!
 //! `peer_cluster` names the other site while this cluster is a primary cluster. The leader polls
-//! it, and so does every member whose daemon has not seen a leader in service yet. They publish
-//! the result as [`Facts::remote`].
+//! it, and so does every member that reports [`FactAdditions::awaits_leader`]. They publish the
+//! result as [`Facts::remote`].
 use super::activity::UnlistedPrimary;
 use super::remote::RemoteRelation;
-use crate::cluster::facts::{Facts, Phase, RemoteFacts};
-use crate::cluster::failover::previous::follows_planned_end;
+use crate::cluster::RaftId;
+use crate::cluster::facts::{FactAdditions, Facts, RemoteFacts};
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::{DynamicAdditions, StandbyCluster};
 use crate::patroni::format::units::size;
@@ -37,10 +37,15 @@ impl ClusterState {
         is_same && poll.accepts_writes == Some(true)
     }
 
-    /// Returns true if the member that reports `facts` must not be elected, because the other site
-    /// has taken over while this cluster was down.
+    /// Returns true if the member that reports `facts` accepts no writes, and has found that the
+    /// other site does.
     pub(crate) fn is_superseded_for(&self, facts: &Facts) -> bool {
         !facts.is_writable() && self.peer_poll(facts).is_some_and(|it| self.has_other_primary(it))
+    }
+
+    /// Returns true if an election for lease `epoch` had no winner because the peer accepts writes.
+    pub(crate) fn was_refused_for_peer(&self, epoch: u64) -> bool {
+        self.decisions.iter().any(|it| it.epoch == epoch && it.reason == PEER_WRITES)
     }
 
     /// Returns true if the operator named the holder of the current lease after lease `epoch`.
@@ -96,31 +101,62 @@ pub struct PeerState {
     /// The last poll; `None` unless this node is polling.
     pub poll: Option<RemoteFacts>,
     pub unlisted: UnlistedPrimary,
-    has_seen_leader: bool,
-    /// The lease epoch at the first poll that found the peer writable.
+    /// Whether this member reports `awaits_leader`.
+    awaits_leader: bool,
+    /// Whether the report of another member shows that the peer accepts writes.
+    is_found_by_others: bool,
+    /// The lease epoch in which this member first learned that the peer accepts writes.
     writable_since: Option<u64>,
 }
 
 impl PeerState {
-    /// Returns true until this daemon has seen a primary or a standby leader of its own cluster.
-    pub fn is_returning<'a>(&mut self, mut reports: impl Iterator<Item = &'a Facts>) -> bool {
-        let serves = |facts: &Facts| facts.is_writable() || facts.phase == Phase::LeadingStandby;
-        self.has_seen_leader = self.has_seen_leader || reports.any(serves);
-        !self.has_seen_leader
+    /// Takes in the unexpired `reports`, which include that of this member, `own`.
+    pub fn observe<'a>(
+        &mut self,
+        cluster: &ClusterState,
+        own: RaftId,
+        reports: impl Iterator<Item = &'a Facts>,
+    ) {
+        // A daemon that has no report yet has just started.
+        (self.awaits_leader, self.is_found_by_others) = (true, false);
+        for facts in reports {
+            if facts.raft_id == own {
+                self.awaits_leader = FactAdditions::of(facts).awaits_leader;
+            } else {
+                self.is_found_by_others |= cluster.is_superseded_for(facts);
+            }
+        }
+        if !self.awaits_leader {
+            self.writable_since = None;
+        } else if self.is_found_by_others {
+            self.writable_since.get_or_insert(cluster.epoch);
+        }
+    }
+
+    /// Returns true until this member has seen a leader in service after a start or a loss of the
+    /// majority.
+    pub fn awaits_leader(&self) -> bool {
+        self.awaits_leader
     }
 
     /// Returns the peer if this node must poll it periodically.
     pub fn watched(&self, cluster: &ClusterState, holds_lease: bool) -> Option<StandbyCluster> {
-        (holds_lease || !self.has_seen_leader).then(|| cluster.peer())?
+        (holds_lease || self.awaits_leader).then(|| cluster.peer())?
     }
 
     /// Returns the peer if this node must poll it before it starts a primary. The arbiter applies
     /// the same rule, but a lease can outlast a power failure, and an election can precede the
-    /// first poll. An operator's failover overrides the rule.
+    /// first poll. A failover that the operator requests afterwards overrides the rule.
     pub fn to_ask_first(&self, cluster: &ClusterState) -> Option<StandbyCluster> {
         let is_named = self.writable_since.is_some_and(|epoch| cluster.was_named_after(epoch));
-        let is_named = is_named && !is_switchover(cluster);
-        cluster.peer().filter(|_| !self.has_seen_leader && !is_named)
+        // A returning member can apply a grant after its poll, although the request was earlier.
+        let is_forced = is_named && cluster.was_refused_for_peer(cluster.epoch);
+        (self.awaits_leader && !is_forced).then(|| cluster.peer())?
+    }
+
+    /// Returns true if the last poll of any member has found that the peer accepts writes.
+    pub fn is_found_writable(&self, cluster: &ClusterState) -> bool {
+        self.is_found_by_others || self.peer_writes(cluster)
     }
 
     /// Records a poll. Returns true if this node's report has changed.
@@ -137,14 +173,6 @@ impl PeerState {
     pub fn peer_writes(&self, cluster: &ClusterState) -> bool {
         self.poll.as_ref().is_some_and(|poll| cluster.has_other_primary(poll))
     }
-}
-
-/// Returns true if the last primary has handed its lease over. A returning member can apply such a
-/// grant after its first poll, although the request preceded the loss of the site.
-fn is_switchover(cluster: &ClusterState) -> bool {
-    let was_refused = |it: &Decision| it.epoch == cluster.epoch && it.reason == PEER_WRITES;
-    let decisions = &cluster.decisions;
-    decisions.last().is_some_and(follows_planned_end) && !decisions.iter().any(was_refused)
 }
 
 /// Returns true if `poll` has found a standby on a timeline that this cluster never reached. Its
@@ -212,6 +240,22 @@ mod tests {
             )
         };
         assert_eq!([("771", 2), ("771", 1), ("772", 2)].map(suggests), [true, false, false]);
+    }
+
+    /// Only member 2 can reach the other site.
+    #[test]
+    fn poll_of_another_member_prevents_the_start_of_a_primary() {
+        let mut own = Facts { raft_id: 1, ..Facts::default() };
+        let remote = Some(Box::new(RemoteFacts::of_primary("771", 2)));
+        let other = Facts { raft_id: 2, remote, ..Facts::default() };
+        let (cluster, mut state) = (cluster(), PeerState::default());
+        state.observe(&cluster, 1, [&own, &other].into_iter());
+        assert_eq!(state.to_ask_first(&cluster), None, "an ordinary failover");
+        FactAdditions::of_mut(&mut own).awaits_leader = true;
+        state.observe(&cluster, 1, [&own, &other].into_iter());
+        assert!(state.to_ask_first(&cluster).is_some() && state.is_found_writable(&cluster));
+        state.observe(&cluster, 1, [&own].into_iter());
+        assert!(!state.is_found_writable(&cluster));
     }
 
     /// Spec: HND-2.

@@ -106,6 +106,67 @@ fn operator_can_force_promotion_and_require_token() {
     );
 }
 
+/// Returns the report of a standby leader that has just polled the remote.
+fn leader(cluster: &ClusterState, accepts_writes: Option<bool>) -> Facts {
+    let remote = Some(Box::new(polled(cluster, accepts_writes)));
+    Facts { sql: Some(own(100)), remote, ..Facts::default() }
+}
+
+fn hold_for(cluster: &ClusterState, report: &Facts) -> Option<Command> {
+    hold::due_command(cluster, [report].into_iter())
+}
+
+#[test]
+fn promotion_is_held_only_for_a_primary_that_answers_after_a_plain_request() {
+    let mut cluster = cluster();
+    let earlier = leader(&cluster, Some(true));
+    assert_eq!(hold_for(&cluster, &earlier), None, "there is no request");
+    edit(&mut cluster);
+    assert_eq!(hold_for(&cluster, &earlier), None, "the site may have been lost since");
+    let is_held = |cluster: &ClusterState, writes| hold_for(cluster, &leader(cluster, writes));
+    let held = [Some(true), Some(false), None].map(|writes| is_held(&cluster, writes).is_some());
+    assert_eq!(held, [true, false, false]);
+
+    let mut unlisted = leader(&cluster, Some(false));
+    FactAdditions::of_mut(&mut unlisted).unlisted_primary_responds = true;
+    assert!(hold_for(&cluster, &unlisted).is_some());
+
+    for (token, even_if_remote_writes) in [("771:1:0/10".parse().ok(), false), (None, true)] {
+        let order = Order { token, even_if_remote_writes };
+        cluster.apply(12, Command::PromoteCluster { order });
+        assert_eq!(is_held(&cluster, Some(true)), None);
+    }
+}
+
+#[test]
+fn hold_lasts_until_the_request_is_repeated_or_canceled() {
+    let mut held = cluster();
+    edit(&mut held);
+    let command = hold_for(&held, &leader(&held, Some(true))).expect("the promotion is held");
+    let token = json!({"system_identifier": "held", "timeline": 0, "lsn": 0});
+    let stored = json!({"order": {"token": token, "even_if_remote_writes": false}});
+    assert_eq!(json!(command), json!({"PromoteCluster": stored}));
+    held.apply(12, command);
+    held.apply(13, Command::PatchConfig { patch: json!({"ttl": 9}) });
+    assert_eq!(hold::awaited_token(&held), None);
+
+    let after_loss = |cluster: &ClusterState| {
+        let section = cluster.dynamic().standby_cluster.expect("the cluster follows a remote");
+        activity::check_promotion(cluster, &section, Some(&leader(cluster, None)))
+    };
+    let why = after_loss(&held).expect_err("the promotion is held");
+    assert!(why.says("promote-cluster` again") && why.says("--host a --port 5433`"), "{why}");
+    let earlier_version = check_promotion(&held, Some(&polled(&held, None)));
+    assert!(earlier_version.is_err());
+
+    let mut repeated = held.clone();
+    repeated.apply(14, Command::PromoteCluster { order: Order::default() });
+    assert_eq!(after_loss(&repeated), Ok(()));
+    let patch = json!({"standby_cluster": {"host": "a", "port": 5433}});
+    held.apply(14, Command::PatchConfig { patch });
+    assert!(!hold::is_held(&held) && !held.dynamic().leaves_standby);
+}
+
 /// Spec: PA-45, SC-35.
 #[test]
 fn promotion_waits_for_end_of_pause() {

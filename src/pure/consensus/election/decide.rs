@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 
 use super::leader_seen::LeaderSeen;
+use super::peer_check;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::failover::backlog::streaming_lag;
@@ -10,7 +11,7 @@ use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
 use crate::cluster::failover::rank::{rank, rank_after};
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby::handover::LACKS_HANDOVER;
-use crate::cluster::standby::peer::{NAMED_BY_OPERATOR, PEER_WRITES};
+use crate::cluster::standby::peer::NAMED_BY_OPERATOR;
 use crate::cluster::state::lease_end::LeaseEnd;
 use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
@@ -29,23 +30,16 @@ pub fn decide(
     let (winner, verdicts) =
         ranked(ctx, seen, fresh, lower_bound(ctx, gossip, seen, fresh), wanted);
     let name = winner.and_then(|id| ctx.name_of(id)).map(str::to_string);
-    let is_superseded = winner.and_then(fresh).is_some_and(|it| ctx.cluster.is_superseded_for(it));
-    let mut decision = Decision {
+    let decision = Decision {
         epoch: ctx.cluster.epoch + 1,
         reason: reason(ctx, name.as_deref(), wanted),
         winner: name,
         verdicts,
         at: ctx.wall.to_string(),
     };
-    // A switchover was requested while this cluster had a primary, so it overrides nothing.
-    let is_failover = ctx.cluster.active_request().is_some_and(|it| it.leader.is_none());
-    if is_superseded && !(is_failover && decision.winner.as_deref() == wanted) {
-        (decision.winner, decision.reason) = (None, PEER_WRITES.into());
-        for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome != "refused") {
-            verdict.outcome = "eligible".into();
-            verdict.rule = "is not promoted while peer_cluster accepts writes".into();
-        }
-        return (None, decision);
+    let reports: Vec<&Facts> = answered.iter().filter_map(|id| fresh(*id)).collect();
+    if peer_check::refuses(ctx.cluster, winner.and_then(fresh), &reports) {
+        return (None, peer_check::refusal(decision));
     }
     (winner, decision)
 }

@@ -12,6 +12,7 @@ pub(super) mod handover;
 mod holder_reports;
 mod initializer;
 mod leader_seen;
+pub(super) mod peer_check;
 mod shortfall;
 mod starting;
 pub(crate) mod stopwatch;
@@ -29,6 +30,7 @@ use super::io::Outbox;
 use super::message::PeerMessage;
 use super::peers::gossip::Gossip;
 use crate::cluster::failover::eligibility::may_lead;
+use crate::cluster::standby::peer::PEER_WRITES;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Member};
 use crate::cluster::{Millis, RaftId};
@@ -290,7 +292,9 @@ fn named(ctx: &Context) -> Option<RaftId> {
 }
 
 fn summary(decision: &Decision) -> String {
-    decision.candidates().map(|v| format!("{} {}; ", v.member, v.rule)).collect()
+    let rules = decision.candidates().map(|v| format!("{} {}; ", v.member, v.rule));
+    // A refusal for the peer must be recorded even if no member is eligible.
+    rules.chain((decision.reason == PEER_WRITES).then(|| decision.reason.clone())).collect()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
+use crate::cluster::standby::hold;
 use crate::cluster::state::{FailoverRequest, Purpose};
 use crate::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
 use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};
@@ -254,14 +255,15 @@ fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
         Some(s.cluster.check_demotion_point_replayed(sql).is_ok())
     };
     let own = s.heard.get(&s.own)?;
-    let is_wanted = s.dynamic.leaves_standby && own.phase == Phase::Building;
+    let is_promoting = s.dynamic.leaves_standby && !hold::is_held(s.cluster);
+    let is_wanted = is_promoting && own.phase == Phase::Building;
     let is_superseded = own.remote.as_deref().is_some_and(|it| s.cluster.has_other_primary(it));
     if !s.cluster.only_follows(s.dynamic) || !is_wanted && (is_superseded || holds(own)?) {
         return None;
     }
     let request = FailoverRequest::default();
     // A member on an older timeline may have diverged, and a demoted site cannot repair it (P11).
-    let token = s.cluster.standby.as_ref().and_then(|it| it.order.as_ref()?.token.as_ref());
+    let token = hold::awaited_token(s.cluster);
     let timeline = token.filter(|_| is_wanted).map(|token| token.timeline);
     let is_current = |facts: &&Facts| facts.sql.as_ref().map(|sql| sql.timeline) >= timeline;
     let has_wal = |it: &Candidate| it.fresh.filter(is_current).and_then(holds) == Some(true);

@@ -254,6 +254,9 @@ pub struct Remote {
     pub handover_token: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub promotion_waits_for: Option<String>,
+    /// The version of the configuration while the promotion is held. Each hold has a new version.
+    #[serde(skip_serializing_if = "is_default")]
+    pub promotion_hold: Option<u64>,
 }
 
 impl Remote {
