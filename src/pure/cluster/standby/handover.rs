@@ -11,6 +11,10 @@ use crate::problem::{Problem, problem};
 /// The rule by which the election refuses a member during a handover.
 pub(crate) const LACKS_HANDOVER: &str = "has not received the WAL up to the handover token";
 
+/// The advice for a standby leader that may have diverged, which only a primary can repair.
+const OLDER_TIMELINE: &str = "; if replay does not advance, start a member that has that timeline, \
+                              or abandon the handover";
+
 /// `system identifier:timeline:LSN` of the shutdown checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -44,9 +48,10 @@ impl Token {
             ));
         }
         if timeline < self.timeline || replayed <= self.lsn {
+            let advice = if timeline < self.timeline { OLDER_TIMELINE } else { "" };
             return Err(problem!(
                 "replay is at {replayed} on timeline {timeline} and has not passed the token's \
-                 LSN {} on timeline {}",
+                 LSN {} on timeline {}{advice}",
                 self.lsn,
                 self.timeline
             ));

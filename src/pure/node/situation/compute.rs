@@ -248,7 +248,8 @@ fn sync_step(s: &Sources, lease: &LeaseStatus, own: Option<&Facts>) -> Option<Sy
 
 /// Returns a handover if this standby leader lacks WAL that its cluster acknowledged before the
 /// demotion. The candidate is a member with that WAL, because the remote has no other source of it.
-/// A leader that is being copied also hands over if the cluster is to be promoted.
+/// If the cluster is to be promoted, a leader also hands over while it is being copied, or while it
+/// lacks the timeline of the handover token.
 fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
     let holds = |facts: &Facts| {
         let sql = facts.sql.as_ref()?;
@@ -256,14 +257,16 @@ fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
     };
     let own = s.heard.get(&s.own)?;
     let is_promoting = s.dynamic.leaves_standby && !hold::is_held(s.cluster);
-    let is_wanted = is_promoting && own.phase == Phase::Building;
+    // A member on an older timeline may have diverged, and a demoted site cannot repair it (P11).
+    let token = hold::awaited_token(s.cluster);
+    let lacks_timeline =
+        own.sql.as_ref().zip(token).is_some_and(|(sql, token)| sql.timeline < token.timeline);
+    let is_wanted = is_promoting && (own.phase == Phase::Building || lacks_timeline);
     let is_superseded = own.remote.as_deref().is_some_and(|it| s.cluster.has_other_primary(it));
     if !s.cluster.only_follows(s.dynamic) || !is_wanted && (is_superseded || holds(own)?) {
         return None;
     }
     let request = FailoverRequest::default();
-    // A member on an older timeline may have diverged, and a demoted site cannot repair it (P11).
-    let token = hold::awaited_token(s.cluster);
     let timeline = token.filter(|_| is_wanted).map(|token| token.timeline);
     let is_current = |facts: &&Facts| facts.sql.as_ref().map(|sql| sql.timeline) >= timeline;
     let has_wal = |it: &Candidate| it.fresh.filter(is_current).and_then(holds) == Some(true);
