@@ -19,12 +19,24 @@ fn has_diverged(leader: &Facts) -> bool {
     FactAdditions::of(leader).contradictions.past_fork.is_some()
 }
 
+/// A member that has the remote's timeline must not be rewound to such a leader, because it may be
+/// the only member that can complete a handover (P11).
+fn is_stuck_on_older_timeline(leader: &Facts) -> bool {
+    let Some((remote, sql)) = leader.remote.as_deref().zip(leader.sql.as_ref()) else {
+        return false;
+    };
+    sql.timeline < remote.timeline && sql.replication_state.as_deref() != Some("streaming")
+}
+
 /// Returns true if other members may be copied from `member` or rewound to it. The leader must
-/// follow the remote, unless the remote has no primary, and any other member must be streaming.
+/// follow the remote, or have its timeline if the remote has no primary. Any other member must be
+/// streaming.
 pub fn is_source(member: &Facts, leader: &Facts) -> bool {
     let (remote, sql) = (leader.remote.as_deref(), leader.sql.as_ref());
     // A delayed standby starts to stream only after it has replayed the WAL that it has.
-    let follows = sql.is_some_and(|it| it.apply_delay_ms > 0 || !is_behind_remote(remote, sql));
+    let is_delayed = sql.is_some_and(|it| it.apply_delay_ms > 0);
+    let is_behind = is_behind_remote(remote, sql) || is_stuck_on_older_timeline(leader);
+    let follows = is_delayed || sql.is_some() && !is_behind;
     let leads = leader.phase == Phase::LeadingStandby && remote.is_some() && follows;
     let streams = member.sql.as_ref().is_some_and(|sql| sql.streams_on(sql.timeline));
     (leads && !has_diverged(leader) || leader.is_writable())
@@ -125,6 +137,12 @@ mod tests {
         assert_eq!(sources(&standby("a", Phase::Building, true)), [false; 3]);
         let stuck = standby("a", Phase::LeadingStandby, false);
         assert_eq!(sources(&stuck), [false; 3], "equal timeline IDs prove nothing");
+        let demoted = |timeline| {
+            let poll = RemoteFacts::of_primary("771", timeline);
+            let remote = Some(Box::new(RemoteFacts { accepts_writes: Some(false), ..poll }));
+            sources(&Facts { remote, ..stuck.clone() })
+        };
+        assert_eq!([demoted(2), demoted(3)], [[true, true, false], [false; 3]]);
         let remote = Some(Box::default());
         let mut diverged = Facts { remote: remote.clone(), ..stuck.clone() };
         FactAdditions::of_mut(&mut diverged).contradictions.past_fork =
