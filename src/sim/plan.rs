@@ -1,10 +1,12 @@
 //! The plan of a run: the cluster's size and settings, its link quality, and the scheduled faults.
+pub mod archive;
 pub mod config_changes;
 pub(crate) mod correlated;
 pub mod cutover;
 pub mod environment;
 pub mod long_steps;
 pub(crate) mod mutate;
+pub mod other_site;
 pub(crate) mod random;
 pub mod revert;
 pub mod scenario;

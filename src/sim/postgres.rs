@@ -1,4 +1,6 @@
 //! A model of PostgreSQL: a data directory with its WAL, and an optional postmaster.
+pub(crate) mod archive_recovery;
+pub(crate) mod archiver;
 pub mod blocking;
 pub mod commits;
 pub mod data_directory;

@@ -43,7 +43,7 @@ fn slow_receivers_and_events_during_long_steps_cause_no_needless_wait() {
     run_scenarios(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario/waits"));
 }
 
-fn run_scenarios(folder: &str) {
+pub fn run_scenarios(folder: &str) {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_surus"));
     let output = command.args(["sim", "--scenario", folder]).output().expect("surus runs");
     let text = String::from_utf8_lossy(&output.stdout);

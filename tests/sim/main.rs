@@ -1,6 +1,7 @@
 //! Simulator tests: random seeds, scenarios, exhaustive state coverage, linearizability and the
 //! fuzz targets.
 mod advice;
+mod archive;
 mod checks;
 mod clusters;
 #[path = "../common/contract.rs"]

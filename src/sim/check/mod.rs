@@ -36,8 +36,8 @@ use surus_pure::consensus::lease::Promise;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The violated rule: `P1` to `P11`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
-    /// `I-WD`, `I-ROL`), a rule of the specification (`HA-4`), a scenario expectation or an
-    /// assertion.
+    /// `I-WD`, `I-ROL`, `I-AR`), a rule of the specification (`HA-4`), a scenario expectation or
+    /// an assertion.
     pub promise: &'static str,
     pub what: String,
 }

@@ -31,7 +31,8 @@ pub(super) fn delete_leftovers(host: &mut Host, checks: &mut Checks) {
     }
 }
 
-/// Reports the leader's work as done, because the simulation has no archive and no callbacks.
+/// Reports the leader's work as done, because a simulated restore reads no archive, and there are
+/// no callbacks.
 pub(super) fn do_duties(host: &mut Host) {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let record = core.and_then(|core| core.cluster().cutover());

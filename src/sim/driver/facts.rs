@@ -3,6 +3,7 @@ use crate::engine::context::Context;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::model::remote_site::RemoteSite;
+use crate::postgres::archive_recovery;
 use crate::postgres::recovery::Blocker;
 use crate::postgres::wal::lsn_of;
 use crate::postgres::{Postgres, Sender};
@@ -66,6 +67,9 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
     if let Some(daemon) = &host.daemon {
         daemon.preparation.describe(&mut facts, host.local(ctx));
     }
+    if let Some(timeline) = host.daemon.as_ref().and_then(|daemon| daemon.archived_histories) {
+        FactAdditions::of_mut(&mut facts).archived_histories = Some(timeline);
+    }
     if let Some(step) = ctx.long_step(host.at) {
         FactAdditions::of_mut(&mut facts).step = Some(step.report(ctx.now));
     }
@@ -118,7 +122,10 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         // As in production, a standby reports no receive LSN until it has replayed its startup WAL.
         receive_lsn: if recovers && replayed == end { end } else { Default::default() },
         replay_lsn: if recovers { replayed } else { Default::default() },
-        replication_state: (recovers && streams).then(|| String::from("streaming")),
+        replication_state: match recovers && streams {
+            true => Some(String::from("streaming")),
+            false => archive_recovery::has_command(host).then(|| "in archive recovery".into()),
+        },
         replay_paused: server.recovery.blocker() == Some(Blocker::Limits),
         replay_conflict: server.recovery.blocker() == Some(Blocker::Conflict),
         replication: walsenders(postgres, ctx),
@@ -178,7 +185,14 @@ pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<Remo
     let Some(section) = &core.dynamic().standby_cluster else { return peer.poll.clone() };
     let lease = core.cluster().lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead)?;
     core.live_lease(host.local(ctx)).filter(|(epoch, _)| *epoch == lease.epoch)?;
-    Some(poll_remote(remote, section.address(), core.cluster().config_version))
+    if ctx.remote_hosts.leader().is_some() {
+        return host.daemon.as_ref()?.remote.poll.clone();
+    }
+    let (address, config_version) = (section.address(), core.cluster().config_version);
+    if section.host.is_none() {
+        return Some(RemoteFacts { address, config_version, ..RemoteFacts::default() });
+    }
+    Some(poll_remote(remote, address, config_version))
 }
 
 pub(super) fn poll_remote(

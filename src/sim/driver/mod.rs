@@ -1,4 +1,5 @@
 //! Drives the state machines of `surus_pure` on a simulated host, as the daemon does on a real one.
+pub(crate) mod archive;
 pub mod consensus;
 mod cutover;
 pub(crate) mod facts;
@@ -8,6 +9,7 @@ pub(crate) mod monitor;
 pub(crate) mod peer_monitor;
 pub(crate) mod pooler;
 pub(crate) mod preparation;
+pub(crate) mod remote_monitor;
 pub(crate) mod rest;
 pub(crate) mod senders;
 mod shutdown_watch;
@@ -20,3 +22,4 @@ pub(crate) mod standby_maintenance;
 pub mod startup;
 pub(crate) mod supervision;
 mod wal_bounds;
+pub(crate) mod wal_sources;

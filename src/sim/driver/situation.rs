@@ -67,7 +67,7 @@ fn depends_on_positions(core: &Consensus, leads: bool, ctx: &Context) -> bool {
 
 /// Returns the configuration that this node applies. Before the cluster exists, the founder uses
 /// its local configuration file.
-fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic {
+pub(super) fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic {
     if core.cluster().config.is_some() { core.dynamic() } else { &ctx.first_config }
 }
 
@@ -164,7 +164,7 @@ fn sources<'a>(
         silent: basis.silent.clone(),
         disconnected: basis.disconnected.clone(),
         requests: basis.requests.clone(),
-        methods: if ctx.plan.has_tool { tool_first() } else { Vec::new() },
+        methods: methods(ctx),
         postmaster_alive: basis.postmaster_alive,
         data_is_gone: basis.data_is_gone,
         data_is_back: basis.data_is_back,
@@ -181,10 +181,16 @@ pub fn wall_clock(now: Millis) -> Timestamp {
     Timestamp::from_millisecond(now as i64).unwrap_or_default()
 }
 
-/// Returns the methods for `create_replica_methods: [tool, basebackup]`.
-fn tool_first() -> Vec<Method> {
+/// Returns `create_replica_methods`. A cluster that follows only an archive restores a backup.
+fn methods(ctx: &Context) -> Vec<Method> {
     let method = |name: &str| Method { name: name.to_owned(), keep_data: false, no_leader: false };
-    vec![method("tool"), method("basebackup")]
+    if ctx.plan.follows_only_archive() {
+        vec![Method { no_leader: true, ..method("tool") }, method("basebackup")]
+    } else if ctx.plan.has_tool {
+        vec![method("tool"), method("basebackup")]
+    } else {
+        Vec::new()
+    }
 }
 
 #[cfg(test)]

@@ -1,13 +1,13 @@
 //! Repairs a standby's blocked recovery once per `loop_wait`, by the same rules as the daemon.
 //!
 //! Unless recovery is blocked, this consumes no random numbers and schedules no events.
+use super::archive::recovery_timeline::confirmed_target;
 use super::supervision::{VERSION, inspect, report};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use crate::postgres::recovery::Blocker;
-use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::standby::repair::outdated_record;
 use surus_pure::consensus::io::Input;
 use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Start};
@@ -15,7 +15,6 @@ use surus_pure::node::recovery_timeline::Target;
 use surus_pure::node::repair::Symptom;
 use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::node::standby::wal_sources::Restrictions;
-use surus_pure::node::status;
 use surus_pure::node::torn_record::Fork;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
@@ -62,7 +61,11 @@ fn check_recovery(world: &mut World, at: usize) -> bool {
     };
     let (recovery, timeout) = (&server.recovery, Some(RUNNING_RESTORE_MS_MAX));
     let has_hung = can_log_in && recovery.has_timed_out(Blocker::RestoreCommand, timeout, ctx.now);
-    let Some(blocker) = recovery.blocker() else { return false };
+    let Some(blocker) = recovery.blocker() else {
+        let running = recovery.target_timeline;
+        let Some(target) = &confirmed_target(host, ctx) else { return false };
+        return report(host, Symptom::TargetTimeline { running, target }, ctx);
+    };
     let sql = host.daemon.as_ref().and_then(|daemon| daemon.published.as_ref()?.sql.as_ref());
     let Some((timeline, at)) = sql.map(|sql| (sql.timeline, sql.replay_lsn)) else { return false };
     let fork = Fork { switch: Switch { timeline, at }, next: timeline + 1 };
@@ -108,15 +111,8 @@ fn replace_outdated_record(world: &mut World, at: usize) {
 }
 
 fn maintain_archive_bypass(host: &mut Host, ctx: &mut Context) {
-    let phase = host.state().map(status::phase).unwrap_or_default();
     report(host, Symptom::StreamingChecked, ctx);
     if restrictions(host).bypasses_archive {
         report(host, Symptom::RecoveryActivity(None), ctx);
-    }
-    let lacks_archive = restrictions(host).bypasses_archive;
-    let server = host.postgres.server.as_mut().filter(|server| server.accepts);
-    if let Some(server) = server.filter(|_| phase == Phase::Following) {
-        // The files are rewritten.
-        server.recovery.lacks_archive = lacks_archive;
     }
 }

@@ -10,9 +10,11 @@ use super::event::{DaemonEvent, Event, HostEvent};
 use super::queue::Queue;
 use super::rng::{Clock, Fingerprint, Rng};
 use crate::fault::Fault;
+use crate::model::archive::Archives;
 use crate::model::handover::Handover;
 use crate::model::long_steps::{LongSteps, Running, Worker};
 use crate::model::power_loss::Outages;
+use crate::model::remote_hosts::RemoteHosts;
 use crate::model::retention::Retention;
 use crate::model::stalls::Stalls;
 use crate::plan::Plan;
@@ -52,6 +54,8 @@ pub struct Context {
     pub(crate) retention: Retention,
     pub(crate) stalls: Stalls,
     pub(crate) handover: Handover,
+    pub(crate) archives: Archives,
+    pub(crate) remote_hosts: RemoteHosts,
     queue: Queue,
     serial: u64,
     events: u64,
@@ -63,6 +67,7 @@ pub struct Context {
 
 impl Context {
     pub fn new(plan: Plan) -> Context {
+        let first_config = Dynamic::from_value(Some(&plan.config));
         Context {
             now: 0,
             rng: Rng::new(plan.seed),
@@ -76,13 +81,15 @@ impl Context {
             retention: Retention::default(),
             stalls: Stalls::default(),
             handover: Handover::default(),
+            archives: Archives::default(),
+            remote_hosts: RemoteHosts::listed_in(first_config.standby_cluster.as_ref()),
             queue: Queue::default(),
             serial: 0,
             events: 0,
             incarnations: vec![0; plan.nodes],
             lines: VecDeque::new(),
             fingerprint: Fingerprint::default(),
-            first_config: Dynamic::from_value(Some(&plan.config)),
+            first_config,
             settings: PostgresSettings {
                 use_pg_rewind: Some(plan.use_pg_rewind),
                 pre_promote: plan.pre_promote.then(String::new),

@@ -7,9 +7,10 @@ use super::world::World;
 use crate::check::liveness::long_steps;
 use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
+use crate::driver::archive::history_files;
 use crate::driver::{
-    consensus, monitor, peer_monitor, pooler, slot_maintenance, stale_connection,
-    standby_maintenance, startup, supervision,
+    consensus, monitor, peer_monitor, pooler, remote_monitor, slot_maintenance, stale_connection,
+    standby_maintenance, startup, supervision, wal_sources,
 };
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
@@ -126,6 +127,7 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
         DaemonEvent::Observe => {
             stale_connection::check(world, node);
             peer_monitor::watch(world, node);
+            remote_monitor::inspect(world, node);
             return monitor::observe(world, node);
         }
         DaemonEvent::Fresh { round } => return monitor::poll(world, node, round),
@@ -137,7 +139,9 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
             let is_idle = world.flows(node).notify();
             slot_maintenance::maintain_slots(world, node);
             let has_acted = standby_maintenance::maintain_standby(world, node);
-            let host = &world.hosts[node];
+            let host = &mut world.hosts[node];
+            wal_sources::maintain(host, &world.ctx);
+            history_files::archive(host, &mut world.ctx);
             let wait = world.ctx.until_local(host.clock, host.loop_wait_ms(&world.ctx));
             world.ctx.for_daemon(node, wait, DaemonEvent::LoopWait);
             return is_idle && !has_acted;

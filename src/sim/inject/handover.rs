@@ -13,7 +13,6 @@ use crate::engine::world::World;
 use crate::model::handover::FOREVER;
 use crate::model::host::Host;
 use crate::model::remote_site::RoleSwap;
-use crate::plan::standby_section;
 use crate::postgres::replication::transfer_ms;
 use crate::postgres::wal::{Wal, lsn_of};
 use surus_pure::cluster::Millis;
@@ -153,7 +152,8 @@ fn promote_this_site(world: &mut World, until: Millis) {
 
 fn demote_this_site(world: &mut World) {
     if !world.checks.has_standby_section() {
-        send(world, Command::PatchConfig { patch: json!({"standby_cluster": standby_section()}) });
+        let patch = json!({"standby_cluster": world.ctx.plan.section()});
+        send(world, Command::PatchConfig { patch });
     }
 }
 

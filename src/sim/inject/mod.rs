@@ -310,7 +310,8 @@ fn operate(world: &mut World, fault: Fault) {
             let node = resolve_target(world, target);
             world.checks.reinitialized.insert(node);
             // Every other node gets a delta copy. The simulated tool cannot keep data.
-            let keep_data = (node % 2 == 1 && !world.ctx.plan.has_tool).then_some(true);
+            let has_tool = world.ctx.plan.has_tool || world.ctx.plan.follows_only_archive();
+            let keep_data = (node % 2 == 1 && !has_tool).then_some(true);
             operator::request(world, node, |requests| {
                 (requests.reinitialize, requests.build.keep_data) = (true, keep_data);
             });

@@ -11,7 +11,6 @@ use crate::engine::world::{World, newest};
 use crate::fault::{Fault, Tag};
 use crate::model::host::Host;
 use crate::plan::config_changes::Settings;
-use crate::plan::standby_section;
 use crate::postgres::ManualPromotion;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{FailoverRequest, Order};
@@ -190,7 +189,7 @@ pub fn remove_section(world: &mut World) {
 
 /// Restores the `standby_cluster` section.
 pub fn write_section(world: &mut World) {
-    edit_section(world, standby_section());
+    edit_section(world, world.ctx.plan.section());
 }
 
 // ---- decisions that require an operator

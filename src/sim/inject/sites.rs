@@ -11,7 +11,7 @@ use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
 use crate::fault::Fault;
 use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
-use crate::postgres::wal::Wal;
+use crate::postgres::archiver;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::standby::hold;
 use surus_pure::cluster::state::Order;
@@ -27,7 +27,10 @@ const REFUSAL_MS: Millis = 1_000;
 
 /// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
-    world.remote.write(world.ctx.next_serial());
+    let (id, site) = (world.ctx.next_serial(), world.ctx.environment.other_site);
+    if !site.is_some_and(|site| site.is_leader_down(world.ctx.now)) {
+        world.remote.write(id);
+    }
     match world.ctx.plan.has_peer() {
         true => handover::proceed(world),
         false => continue_role_swap(world),
@@ -35,6 +38,7 @@ pub fn remote_writes(world: &mut World) {
     refusal_ms(world);
     repeat_held_promotion(world);
     end_split_brain(world);
+    archive_remote(world);
     world.ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
 }
 
@@ -74,26 +78,38 @@ fn refusal_ms(world: &mut World) -> Millis {
     world.checks.duration_of("the promotion is refused", is_refused, world.ctx.now)
 }
 
+/// Lets the other site archive the WAL that it has written as the primary.
+fn archive_remote(world: &mut World) {
+    let (remote, ctx) = (&world.remote, &mut world.ctx);
+    let storage = ctx.environment.archive.unwrap_or_default();
+    let has_own_wal = matches!(remote.change, RoleSwap::None | RoleSwap::Leaving(_));
+    let can_archive = remote.is_available() && storage.is_available(ctx.now);
+    if ctx.plan.reads_remote_archive() && has_own_wal && can_archive {
+        archiver::archive_remote(remote, (storage.lag_ms / REMOTE_WRITE_MS) as usize, ctx);
+    }
+}
+
 /// Ends an outage of the other site. After every second outage, the site has failed over and lost
-/// up to 40 of its last records, which this site may have received.
+/// up to 40 of its last records, which this site may have received. It loses no archived record of
+/// a site that follows only the archive, because only an operator could repair that site.
 pub(super) fn remote_returns(world: &mut World) {
     let remote = &mut world.remote;
-    let has_primary = remote.writable && remote.change == RoleSwap::None && !remote.by_mistake;
+    let is_standby = world.ctx.environment.other_site.is_some_and(|site| site.is_standby_cluster);
+    let has_primary =
+        remote.writable && remote.change == RoleSwap::None && !remote.by_mistake && !is_standby;
     let fails_over =
         !remote.up && has_primary && !world.ctx.healed && world.ctx.now.is_multiple_of(2);
     (remote.up, remote.replaced) = (true, false);
     if fails_over {
         let (timeline, lost) = (remote.wal.timeline(), (world.ctx.now / 2 % 41) as usize);
-        let kept = remote.wal.len().saturating_sub(lost).max(start_of_timeline(&remote.wal) + 1);
+        let mut kept = remote.wal.len().saturating_sub(lost).max(remote.wal.start_of(timeline) + 1);
+        if world.ctx.plan.follows_only_archive() {
+            kept = kept.max(world.ctx.archives.remote_wal.len());
+        }
         remote.wal.truncate(kept);
         promote_remote(world, timeline + 1, &format!("after {kept} records, in a failover"));
         world.client.protect_nothing();
     }
-}
-
-/// Returns the number of records before the last timeline.
-fn start_of_timeline(wal: &Wal) -> usize {
-    wal.after(0, wal.len()).partition_point(|record| record.timeline < wal.timeline())
 }
 
 /// Starts a role swap in which this site is the primary for `ms`.
@@ -171,7 +187,7 @@ pub fn hand_over(world: &mut World) {
     if world.ctx.plan.has_peer() {
         return remote_returns(world);
     }
-    if awaits_repair(world) {
+    if awaits_repair(world) || awaits_source(world) {
         return world.ctx.after(1000, Event::HandOver);
     }
     let wal = std::mem::take(&mut world.remote.wal);
@@ -209,6 +225,29 @@ fn awaits_repair(world: &mut World) -> bool {
     true
 }
 
+/// Checks P11 before the promotion. A cluster that follows only the archive replays all WAL of the
+/// other site once that has stopped writing. One that lists several hosts streams through its slot
+/// on their leader. Returns true while that may still happen.
+fn awaits_source(world: &mut World) -> bool {
+    let is_promoted = world.checks.identity.is_some() && !world.checks.has_standby_section();
+    if world.ctx.plan.can_swap_roles() || is_promoted {
+        return false;
+    }
+    (world.remote.up, world.remote.replaced) = (true, false);
+    let (follows, source) = if world.ctx.plan.follows_only_archive() {
+        world.remote.writable = false;
+        let leader = world.holder().and_then(|at| world.hosts[at].postgres.cluster());
+        (leader.is_some_and(|cluster| cluster.wal == world.remote.wal), "the archive")
+    } else {
+        (world.ctx.remote_hosts.followed_at > world.ctx.plan.heal_at, "the other site's leader")
+    };
+    let deadline = world.ctx.plan.heal_at.max(world.ctx.long_steps.busy_at) + REPAIR_MS_MAX;
+    if !follows && world.ctx.now > deadline {
+        world.checks.violate("P11", format!("the standby leader does not follow {source}"));
+    }
+    !follows
+}
+
 /// Promotes the other site by mistake while this site is the primary. Once that is noticed, this
 /// cluster follows the other site again and gives up the commits acknowledged in the meantime.
 pub fn both_write(world: &mut World) {
@@ -226,7 +265,7 @@ pub fn both_write(world: &mut World) {
     let ours = ours.filter_map(|host| host.postgres.cluster()).map(|it| it.wal.timeline()).max();
     if ours == Some(wal.timeline()) && world.ctx.now.is_multiple_of(2) {
         timeline = wal.timeline();
-        wal.truncate(start_of_timeline(wal));
+        wal.truncate(wal.start_of(timeline));
     }
     promote_remote(world, timeline, &format!("by mistake, to timeline {timeline}"));
     world.remote.by_mistake = true;

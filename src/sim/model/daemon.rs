@@ -1,6 +1,7 @@
 //! A simulated daemon: its consensus machine, flows and operations. A kill -9 destroys all of them.
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::remote_hosts::RemoteWatch;
 use crate::driver::situation_inputs::IdleSituation;
 use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
@@ -34,6 +35,7 @@ use surus_pure::node::slots::release::Shortage;
 use surus_pure::node::stale_connection::Connections;
 use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::operation::{Operation, Report, WorkUnit};
+use surus_pure::postgres::wal::history_offers::Offers;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 use surus_pure::shared::Shared;
@@ -170,6 +172,10 @@ pub struct Daemon {
     pub(crate) shortage: Shortage,
     /// The generation of a server whose shutdown no operation supervises, and its progress.
     pub(crate) shutdown: Option<(u64, progress::Progress)>,
+    /// The newest timeline up to which all history files are known to be archived.
+    pub(crate) archived_histories: Option<u32>,
+    pub(crate) history_pass: Option<HistoryPass>,
+    pub(crate) remote: RemoteWatch,
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
     pub(crate) contradictions: Contradictions,
@@ -188,6 +194,12 @@ pub struct Daemon {
     /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
     /// only a released command.
     pub(crate) proposals: Vec<(u64, LogEntry)>,
+}
+
+/// An unfinished pass over the history files below the timeline of a primary.
+pub(crate) struct HistoryPass {
+    pub timeline: u32,
+    pub offers: Offers,
 }
 
 impl Daemon {
@@ -223,6 +235,9 @@ impl Daemon {
             rewind_began_at: BTreeMap::new(),
             shortage: Shortage::default(),
             shutdown: None,
+            archived_histories: None,
+            history_pass: None,
+            remote: RemoteWatch::default(),
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),
             contradictions: Contradictions::default(),

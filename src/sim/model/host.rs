@@ -12,6 +12,7 @@ use super::disk::Disk;
 use super::guard::Guard;
 use super::network::{Network, addr_of};
 use super::pooler::Pooler;
+use super::wal_files::WalFiles;
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, Event, HostEvent};
 use crate::engine::rng::{Clock, Rng};
@@ -73,6 +74,7 @@ pub struct Host {
     /// The host's pooler, which is used only if the plan has poolers.
     pub(crate) pooler: Pooler,
     pub(crate) cutover: CutoverFiles,
+    pub(crate) wal_files: WalFiles,
     pub(crate) impairments: Impairments,
     /// The daemon, or `None` if it is not running.
     pub daemon: Option<Daemon>,
@@ -157,6 +159,7 @@ impl Host {
             guard: Guard::new(at, clock),
             pooler: Pooler::default(),
             cutover: CutoverFiles::default(),
+            wal_files: WalFiles::default(),
             impairments: Impairments::default(),
             daemon: None,
             boot: 0,
@@ -301,7 +304,17 @@ impl Host {
         self.boot += 1;
         self.guard.disarm();
         self.postgres.forget_unflushed();
-        self.postgres.terminate(false);
+        self.terminate_postgres(false, ctx.now);
+    }
+
+    /// Ends all server processes. A primary leaves its complete segments ready for the archive.
+    fn terminate_postgres(&mut self, clean: bool, now: Millis) {
+        if self.postgres.runs_as_primary()
+            && let Some(cluster) = self.postgres.cluster()
+        {
+            self.wal_files.collect_segments(cluster, cluster.wal.len(), now);
+        }
+        self.postgres.terminate(clean);
     }
 
     /// Restores the power. The daemon starts at boot.

@@ -1,5 +1,6 @@
 //! Models of the environment: hosts, disks, networks and clients.
 pub mod ailment;
+pub(crate) mod archive;
 pub(crate) mod bounds_file;
 pub mod client;
 pub mod consumer;
@@ -15,7 +16,9 @@ pub(crate) mod long_steps;
 pub mod network;
 pub(crate) mod pooler;
 pub(crate) mod power_loss;
+pub(crate) mod remote_hosts;
 pub mod remote_site;
 pub(crate) mod retention;
 pub(crate) mod stalls;
+pub(crate) mod wal_files;
 pub mod watchdog;

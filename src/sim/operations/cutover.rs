@@ -20,6 +20,7 @@ use crate::model::daemon::Progress::{Again, Done};
 use crate::model::daemon::{Progress, Work};
 use crate::model::host::Host;
 use crate::plan::long_steps::Kind;
+use crate::postgres::archiver;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::{RECORD_BYTES, lsn_of};
 use files::arrange;
@@ -108,6 +109,7 @@ fn bootstrap(
                 cluster.wal.push(part.timeline.max(cluster.wal.timeline() + 1), id);
                 cluster.recovers = false;
             }
+            archiver::begin_timeline(host, &mut world.ctx);
             Done(Report::Done)
         }
         Operation::AwaitRepair { obstacle, .. } => Progress::failed(&obstacle),

@@ -50,7 +50,7 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         return Progress::Failed(problem);
     }
     if is_first_poll {
-        if fails {
+        if fails || is_refused(ctx) {
             return Progress::failed("pg_ctl promote failed");
         }
         if has_led(host, wanted, ctx) {
@@ -71,6 +71,16 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         request_promotion(host, wanted, ctx);
     }
     restart_if_blocked(host, work, ctx).unwrap_or(Again(50))
+}
+
+/// Returns true while the environment makes every request for a promotion fail.
+fn is_refused(ctx: &mut Context) -> bool {
+    let period = ctx.environment.promotion_fails_ms;
+    let is_refused = period.is_some_and(|(from, until)| (from..until).contains(&ctx.now));
+    if is_refused {
+        ctx.faulted_at = ctx.now;
+    }
+    is_refused
 }
 
 fn request_promotion(host: &mut Host, wanted: u32, ctx: &mut Context) {

@@ -10,6 +10,7 @@ use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::plan::long_steps::Kind;
+use crate::postgres::archive_recovery;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
 use surus_pure::node::catch_up::{Activity, divergence_from, patience_ms};
@@ -44,7 +45,7 @@ pub fn check_method(world: &World, at: usize, method: &str, source: Option<&Sour
 }
 
 pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) -> Progress {
-    let Some(source) = source else { return Progress::failed("there is no source to copy from") };
+    let Some(source) = source else { return restore_backup(world, at, work) };
     let hangs = |from: usize| world.ctx.outages.copy_hangs(from, world.ctx.now);
     if work.polls > 1 && node_of(source, world.hosts.len()).is_some_and(hangs) {
         return Again(HANG_POLL_MS);
@@ -95,6 +96,31 @@ pub fn copy(world: &mut World, at: usize, work: &Work, source: Option<&Source>) 
     Done(Report::Done)
 }
 
+/// Restores the other site's first backup, which is stored next to its archive.
+fn restore_backup(world: &mut World, at: usize, work: &Work) -> Progress {
+    let (postgres, ctx) = (&mut world.hosts[at].postgres, &mut world.ctx);
+    if !ctx.plan.follows_only_archive() {
+        return Progress::failed("there is no source to copy from");
+    }
+    if work.polls == 1 {
+        if postgres.cluster().is_some() && !postgres.is_unfinished_build() {
+            return Progress::failed("the data directory contains a complete cluster");
+        }
+        postgres.data = Data::Incomplete;
+        return Again(ctx.rng.between(50, ctx.plan.copy_ms_max));
+    }
+    if ctx.fails() || !ctx.environment.archive.unwrap_or_default().is_available(ctx.now) {
+        return Progress::failed("the backup could not be restored");
+    }
+    let mut wal = world.remote.wal.clone();
+    wal.truncate(1);
+    let backup = Cluster::complete(world.remote.system_identifier, wal, true);
+    world.checks.copies += 1;
+    postgres.unproven = true;
+    postgres.data = Data::Present(Cluster { copy: ctx.next_serial(), ..backup });
+    Done(Report::Done)
+}
+
 pub fn verify_copy(host: &mut Host, ctx: &mut Context) -> Progress {
     let copy = ctx.next_serial();
     let runs = host.postgres.runs();
@@ -118,6 +144,9 @@ pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
         // A primary does not stream, so there is nothing to wait for.
         Some(s) if s.accepts && !s.in_recovery => Done(Report::Done),
         Some(s) if s.streamed_at.is_some_and(|at| ctx.now < at + 1000) => Done(Report::Done),
+        Some(s) if s.accepts && s.upstream.is_none() && archive_recovery::has_command(host) => {
+            Done(Report::Done)
+        }
         Some(_) => Again(200),
     }
 }

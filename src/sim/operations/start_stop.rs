@@ -3,7 +3,7 @@ use super::data_directory::adopt_if_ours;
 use super::guard;
 use crate::driver::long_step::{prolong, record_progress};
 use crate::driver::supervision::VERSION;
-use crate::driver::{facts, senders, supervision};
+use crate::driver::{facts, senders, supervision, wal_sources};
 use crate::engine::context::Context;
 use crate::engine::event::{DaemonEvent, HostEvent};
 use crate::engine::world::World;
@@ -59,7 +59,7 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     if work.generation.is_none() {
         work.restore_timeout_ms = restore_timeout_ms(host, start_as);
     }
-    let Some(server) = &mut host.postgres.server else {
+    let Some(server) = &host.postgres.server else {
         return begin(host, work, start_as, (standby, upstream), ctx);
     };
     if server.stopping {
@@ -71,15 +71,19 @@ pub fn start(world: &mut World, at: usize, work: &mut Work, start_as: &StartAs) 
     if server.in_recovery != standby {
         return Progress::failed("PostgreSQL is already running in a different role");
     }
-    if source.is_some() {
-        server.upstream = upstream;
+    let (accepts, lacks_archive) = (server.accepts, server.recovery.lacks_archive);
+    let has_hung =
+        server.recovery.has_timed_out(Blocker::RestoreCommand, work.restore_timeout_ms, ctx.now);
+    if source.is_some() && source != server.recovery.selected.as_ref() {
+        wal_sources::write(host, source, ctx);
+        host.postgres.server.iter_mut().for_each(|it| it.recovery.lacks_archive |= lacks_archive);
     }
-    if server.accepts {
+    if accepts {
         let postgres = &mut host.postgres;
         postgres.on_trial |= std::mem::take(&mut postgres.unproven);
         return Done(position(postgres));
     }
-    if server.recovery.has_timed_out(Blocker::RestoreCommand, work.restore_timeout_ms, ctx.now) {
+    if has_hung {
         let progress = restart(host, work, (start_as, upstream), true, ctx);
         supervision::report(host, Symptom::ArchiveSkipped, ctx);
         return progress;
@@ -143,7 +147,7 @@ pub(super) fn restart(
     host.end_postgres(false, ctx);
     work.generation = None;
     let progress = begin(host, work, start_as, (standby, upstream), ctx);
-    host.postgres.server.iter_mut().for_each(|it| it.recovery.lacks_archive = lacks_archive);
+    host.postgres.server.iter_mut().for_each(|it| it.recovery.lacks_archive |= lacks_archive);
     progress
 }
 
@@ -179,6 +183,9 @@ fn begin(
     let Some(generation) = host.postgres.start(standby, upstream) else {
         return Progress::failed("there is no complete data directory");
     };
+    if let StartAs::Standby { source } = start_as {
+        wal_sources::write_at_start(host, source.as_ref(), ctx);
+    }
     work.generation = Some(generation);
     host.guard.notice_server(ctx);
     ctx.begin_step(host.at, (Kind::Recovery, Worker::Server(generation)), work.requested_at, None);
@@ -316,7 +323,7 @@ fn write(host: &mut Host, work: &Work, ctx: &mut Context) -> Progress {
     }
 }
 
-/// Succeeds immediately, because the simulation has no archive.
+/// Succeeds immediately, because the simulated other site never reads this site's archive.
 pub fn ship_wal() -> Progress {
     Done(Report::Done)
 }

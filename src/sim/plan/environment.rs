@@ -5,6 +5,8 @@ use surus_pure::cluster::Millis;
 use surus_pure::postgres::restore::disk_space::FREE_BYTES_MIN;
 
 use super::Plan;
+use super::archive::Storage;
+use super::other_site::OtherSite;
 use crate::engine::rng::Rng;
 use crate::postgres::smart_shutdown::SmartShutdown;
 
@@ -20,6 +22,9 @@ pub struct Environment {
     pub archiver_fails_ms: Option<(Millis, Millis)>,
     /// The time for which each rewind fails before it changes the data.
     pub rewind_fails_ms: Millis,
+    /// The beginning and the end of a period in which every request for a promotion fails.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion_fails_ms: Option<(Millis, Millis)>,
     /// The free space of a member before it restores a backup.
     pub restore_free_bytes: Option<u64>,
     /// Whether a replication connection stays silent after a partition, for as long as it lasted.
@@ -29,6 +34,11 @@ pub struct Environment {
     /// Only scenario files set this.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub smart_shutdown: Option<SmartShutdown>,
+    /// The storage of the archives. Without it, this site's archive stays empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<Storage>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub other_site: Option<OtherSite>,
 }
 
 /// A WAL receiver that falls behind for a period, and catches up only afterwards.
@@ -67,5 +77,8 @@ pub(super) fn generate(plan: &Plan) -> Environment {
         smart_shutdown: None,
         tcp_backoff: rng.in_thousand(250),
         slow_receiver: rng.in_thousand(250).then(|| SlowReceiver::generate(plan, &mut rng)),
+        promotion_fails_ms: None,
+        archive: Storage::generate(plan),
+        other_site: OtherSite::generate(plan),
     }
 }

@@ -48,6 +48,7 @@ impl Plan {
         plan.change_tags();
         plan.pause();
         plan.lose_witnesses();
+        plan.vary_source();
         plan.pair_sites();
         if !wanted.kinds.is_empty() {
             plan.change_members();
@@ -223,7 +224,7 @@ impl Plan {
     fn pair_sites(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x9EE2_517E);
         let slips = self.faults.iter().any(|(_, it)| matches!(it, Fault::SectionSlips { .. }));
-        if !self.standby || slips || rng.below(3) == 0 {
+        if !self.standby || slips || !self.can_swap_roles() || rng.below(3) == 0 {
             return;
         }
         self.add_peer();

@@ -16,12 +16,17 @@ pub struct Schedule {
 impl Schedule {
     /// Generates the schedule of a plan for the fault `kinds` that `--faults` lists.
     pub fn generate(plan: &Plan, kinds: &[String]) -> Schedule {
-        Schedule {
+        let mut schedule = Schedule {
             cutovers: cutover::generate(plan, kinds),
             long_steps: long_steps::generate(plan, kinds),
             environment: environment::generate(plan),
             revert: revert::generate(plan, kinds),
+        };
+        // A reverted primary can write segments again that the archive has with other contents.
+        if schedule.revert.is_some() {
+            schedule.environment.archive = None;
         }
+        schedule
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -1,8 +1,8 @@
 //! The lifecycle of a running server: startup, promotion and exit.
-use super::blocking;
 use super::last_transfer::LastTransfer;
 use super::recovery::Blocker;
 use super::replication::{needs_more_wal, send_remaining_wal};
+use super::{archive_recovery, archiver, blocking};
 use crate::check::safety::{durability, unique_timeline};
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
@@ -45,6 +45,7 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
     host.guard.record_write_allowance(host.postgres.runs(), ctx);
     if host.postgres.is_writable() {
         host.postgres.flush_all();
+        archiver::notice_promotion(host, ctx);
         ctx.log(at, "PostgreSQL accepts writes");
         durability::promoted(world, at);
     }
@@ -59,6 +60,8 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     if !host.postgres.is_generation(generation) || !blocking::try_archive(host, ctx) {
         return;
     }
+    // PostgreSQL replays all available WAL before it leaves recovery.
+    archive_recovery::restore(host, ctx);
     let (id, mut wanted) = (ctx.next_serial(), 0);
     if let Some(server) = &mut host.postgres.server {
         if server.stopping || !server.in_recovery {
@@ -79,6 +82,7 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     postgres.flush_all();
     world.ctx.log(at, &format!("PostgreSQL was promoted to timeline {timeline}"));
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    archiver::notice_promotion(host, ctx);
     if ctx.now < host.end_command_hangs_until {
         host.postgres.server.iter_mut().for_each(|server| server.accepts = false);
         blocking::block(host, Blocker::EndCommand, ctx);

@@ -1,6 +1,8 @@
-//! Models what can block the recovery of a standby: a hanging command, limits that are lower
-//! than the primary's, or a timeline switch. The simulated archive contains no WAL.
+//! The recovery state of a standby: its sources of WAL, and what can block it, such as a hanging
+//! command, limits that are lower than the primary's, or a timeline switch.
 use surus_pure::cluster::Millis;
+use surus_pure::node::standby::wal_sources::WalSources;
+use surus_pure::operation::Source;
 
 /// What the startup process is waiting for. Most waits last until the server exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +23,14 @@ pub enum Blocker {
 /// The recovery state of one server.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Recovery {
+    /// The upstream that a flow has selected, even if the standby must not stream from it.
+    pub selected: Option<Source>,
+    /// The sources that Surus has configured, or `None` if the server was started without Surus.
+    pub sources: Option<WalSources>,
+    /// The recovery_target_timeline of this start, or `None` for `latest`.
+    pub target_timeline: Option<u32>,
+    /// The real time in ms from which the server asks its archive again.
+    pub retries_at: Millis,
     /// Whether restore_command is empty.
     pub lacks_archive: bool,
     /// The upstream that sent the last message, and the real time in ms of that message. A reload

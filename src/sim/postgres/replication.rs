@@ -1,13 +1,15 @@
 //! Simulated replication: resolves the source of a stream or base backup and sends WAL to standbys.
-use super::blocking;
+use super::archive_recovery::{self, within_target};
 use super::data_directory::Cluster;
 use super::slots::Slots;
+use super::{archiver, blocking};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use crate::model::remote_site::REMOTE;
 use crate::model::stalls::Link;
+use crate::model::wal_files::Fetched;
 use surus_pure::cluster::Millis;
 use surus_pure::operation::Source;
 
@@ -78,8 +80,10 @@ fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>
 
 /// Streams WAL to a standby from its upstream, if both are running and their histories agree.
 pub fn stream(world: &mut World, at: usize) {
+    archiver::run(&mut world.hosts[at], &mut world.ctx);
+    archive_recovery::follow_storage(&mut world.hosts[at], &mut world.ctx);
     let has_replayed = replay(&mut world.hosts[at], world.ctx.now);
-    let may_receive = may_receive(&mut world.hosts[at], &mut world.ctx);
+    let may_receive = may_receive(&mut world.hosts[at], has_replayed, &mut world.ctx);
     let server = world.hosts[at].postgres.server.as_ref();
     let receives = server.filter(|server| server.in_recovery && server.accepts);
     let (ctx, connects_in) = (&mut world.ctx, if receives.is_some() { 0 } else { CONNECTS_MS_MAX });
@@ -101,13 +105,17 @@ pub(crate) fn transfer_ms(ctx: &Context, records: usize) -> Millis {
 }
 
 /// Returns false if recovery is blocked. A standby that is not streaming first tries its archive.
-fn may_receive(host: &mut Host, ctx: &mut Context) -> bool {
+fn may_receive(host: &mut Host, has_replayed: bool, ctx: &mut Context) -> bool {
     let Some(server) = host.postgres.server.as_ref().filter(|it| it.accepts) else { return false };
     let received = server.recovery.received.filter(|(from, _)| Some(*from) == server.upstream);
-    match received.is_some_and(|(_, at)| ctx.now < at + ARCHIVE_AFTER_MS) {
-        true => !blocking::is_blocked(host),
-        false => blocking::try_archive(host, ctx),
+    if received.is_some_and(|(_, at)| ctx.now < at + ARCHIVE_AFTER_MS) {
+        return !blocking::is_blocked(host);
     }
+    let has_returned = blocking::try_archive(host, ctx);
+    if has_returned && has_replayed && host.postgres.responds() {
+        archive_recovery::retry(host, ctx);
+    }
+    has_returned
 }
 
 /// Lets a standby replay the WAL that it had at startup, unless replay is delayed. Returns false
@@ -137,6 +145,8 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
     if !upstream.responds() || !world.network.reaches(at, from) {
         return;
     }
+    fetch_histories(world, at, from);
+    let upstream = &world.hosts[from].postgres;
     let (Some(theirs), Some(server)) = (upstream.cluster(), &upstream.server) else { return };
     let (generation, held_back) = (server.generation, world.hosts[at].held_back);
     let Some(ours) = world.hosts[at].postgres.cluster() else { return };
@@ -150,6 +160,8 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
     };
     let records = theirs.wal.after(ours.wal.len(), count);
     let (now, postgres) = (world.ctx.now, &mut world.hosts[at].postgres);
+    let records = postgres.server.as_ref().and_then(|server| within_target(server, records));
+    let Some(records) = records else { return };
     let flushed = postgres.receive(records, now);
     if !postgres.reports(count > 0, now, REPORTS_MS) {
         return;
@@ -159,16 +171,44 @@ fn stream_from(world: &mut World, at: usize, from: usize) {
     }
 }
 
+/// Lets the WAL receiver of a standby with a fixed target store its upstream's history files.
+fn fetch_histories(world: &mut World, at: usize, from: usize) {
+    let server = world.hosts[at].postgres.server.as_ref();
+    if server.is_none_or(|server| server.recovery.target_timeline.is_none()) {
+        return;
+    }
+    let upstream = match from {
+        REMOTE => Some(world.remote.copy().lineage()),
+        _ => world.hosts[from].postgres.cluster().map(Cluster::lineage),
+    };
+    let host = &mut world.hosts[at];
+    if let Some((ours, upstream)) = host.postgres.cluster().zip(upstream) {
+        host.wal_files.fetched = Some(Fetched { copy: ours.copy, upstream });
+    }
+}
+
 /// Streams WAL from the other site to a standby that is a copy of that site.
 fn stream_from_remote(world: &mut World, at: usize) {
     let count = 1 + world.ctx.rng.below(BATCH_RECORDS_MAX);
-    let remote = &world.remote;
-    let Some(ours) = world.hosts[at].postgres.cluster() else { return };
-    let same = remote.is_available() && ours.system_identifier == remote.system_identifier;
-    if same && ours.wal.is_prefix_of(&remote.wal) {
-        let records = remote.wal.after(ours.wal.len(), count);
-        world.hosts[at].postgres.receive(records, world.ctx.now);
+    if !world.remote.is_available() || !is_admitted(&world.hosts[at], &mut world.ctx) {
+        return;
     }
+    fetch_histories(world, at, REMOTE);
+    let (remote, postgres) = (&world.remote, &mut world.hosts[at].postgres);
+    let (Some(ours), Some(server)) = (postgres.cluster(), &postgres.server) else { return };
+    if ours.system_identifier == remote.system_identifier
+        && ours.wal.is_prefix_of(&remote.wal)
+        && let Some(records) = within_target(server, remote.wal.after(ours.wal.len(), count))
+    {
+        postgres.receive(records, world.ctx.now);
+    }
+}
+
+/// Returns true if the host of the other site that a standby is configured with lets it stream.
+fn is_admitted(host: &Host, ctx: &mut Context) -> bool {
+    let sources = host.postgres.server.as_ref().and_then(|it| it.recovery.sources.as_ref());
+    let site = ctx.environment.other_site.unwrap_or_default();
+    sources.is_none_or(|sources| ctx.remote_hosts.admit(sources, site, ctx.now))
 }
 
 /// Sends a server's remaining WAL to all standbys that stream from it. Returns true if a slow
@@ -185,7 +225,9 @@ pub fn send_remaining_wal(world: &mut World, from: usize) -> bool {
         let server = postgres.server.as_ref().filter(|s| s.in_recovery && s.accepts);
         let server = server.filter(|server| server.recovery.blocker().is_none());
         let follows = server.is_some_and(|server| server.upstream == Some(from));
-        if !follows || !world.network.reaches(at, from) {
+        let target = server.and_then(|server| server.recovery.target_timeline);
+        let is_beyond_target = target.is_some_and(|target| theirs.wal.timeline() > target);
+        if !follows || is_beyond_target || !world.network.reaches(at, from) {
             continue;
         }
         let Some(ours) = postgres.cluster_mut() else { continue };

@@ -42,8 +42,22 @@ impl Wal {
     }
 
     pub fn push(&mut self, timeline: u32, id: u64) {
+        self.0.push(Record { timeline, id, chain: self.next_chain(id) });
+    }
+
+    fn next_chain(&self, id: u64) -> u64 {
         let mut rng = self.0.last().map_or(7, |record| record.chain) ^ id.rotate_left(17);
-        self.0.push(Record { timeline, id, chain: surus_pure::random::next(&mut rng) });
+        surus_pure::random::next(&mut rng)
+    }
+
+    /// Returns true if `record` was written directly after the last record of this history.
+    pub(crate) fn is_continued_by(&self, record: &Record) -> bool {
+        record.chain == self.next_chain(record.id)
+    }
+
+    /// Returns the number of records before `timeline`.
+    pub(crate) fn start_of(&self, timeline: u32) -> usize {
+        self.0.partition_point(|record| record.timeline < timeline)
     }
 
     /// Returns true if the record at `index` is the transaction `id`.

@@ -5,7 +5,7 @@ use serde_json::{Map, Value};
 
 use super::coverage::{CoveragePoint, CoveredStep};
 use crate::check::Violation;
-use crate::check::liveness::{recovery, second_site};
+use crate::check::liveness::{recovery, restore, second_site};
 use crate::engine::world::World;
 use crate::inject::cutover_schedule::Operator;
 use crate::inject::revert::Reverting;
@@ -26,6 +26,8 @@ const HEALTHY_MS: Millis = 1500;
 const EXTENDED_RUN_ONE_IN: u64 = 8;
 /// The time in ms for which such a run continues, to check that a settled cluster stays idle.
 const EXTENDED_RUN_MS: Millis = 45_000;
+/// The interval between two restores from an archive that is still incomplete, in ms.
+const ARCHIVE_CHECK_MS: Millis = 1_000;
 /// The number of log lines in a failure report.
 const LINES: usize = 60;
 
@@ -189,6 +191,24 @@ fn is_rolling(world: &World) -> bool {
     restart.is_some_and(|restart| restart.is_active())
 }
 
+/// Continues a run that has recovered until every backup can be restored.
+fn await_complete_archive(
+    world: &mut World,
+    step: &mut dyn FnMut(&mut World) -> Result<bool, Violation>,
+) -> Result<(), Violation> {
+    let recovered_at = world.ctx.now;
+    while let Some(what) = restore::shortfall(world) {
+        if world.ctx.now > recovered_at.max(world.ctx.long_steps.busy_at) + RECOVERY_MS_MAX {
+            return Err(Violation { promise: "I-AR", what });
+        }
+        let until = world.ctx.now + ARCHIVE_CHECK_MS;
+        while world.ctx.now < until {
+            step(world)?;
+        }
+    }
+    Ok(())
+}
+
 fn run_to_completion(
     world: &mut World,
     schedule: &Schedule,
@@ -228,6 +248,7 @@ fn run_to_completion(
             while world.ctx.now < until {
                 step(world)?;
             }
+            await_complete_archive(world, &mut step)?;
             return Ok(recovered_in_ms);
         }
     }

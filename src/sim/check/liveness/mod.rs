@@ -10,6 +10,7 @@ pub mod no_spurious_stop;
 pub(crate) mod poolers;
 pub mod quiescence;
 pub mod recovery;
+pub(crate) mod restore;
 pub(crate) mod second_site;
 pub(crate) mod silent_standby;
 pub mod successor;

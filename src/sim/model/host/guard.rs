@@ -19,7 +19,7 @@ impl Host {
         if !self.postgres.runs() {
             return;
         }
-        self.postgres.terminate(clean);
+        self.terminate_postgres(clean, ctx.now);
         (self.guard.right_until, self.guard.incomplete) = (None, None);
         let wait = ctx.rng.between(1, 20);
         ctx.for_daemon(self.at, wait, DaemonEvent::PostgresDied);

@@ -1,0 +1,80 @@
+//! The files of a host that concern its archive: those that wait for it, and those fetched from
+//! an upstream. A waiting file outlives its data directory, because Surus retains it.
+use std::collections::VecDeque;
+
+use super::archive::{File, SEGMENT_RECORDS, Site};
+use crate::postgres::data_directory::Cluster;
+use surus_pure::cluster::Millis;
+use surus_pure::postgres::wal::timeline_history::Lineage;
+
+/// A file that is ready to be archived.
+#[derive(Debug)]
+pub(crate) struct Pending {
+    pub system_identifier: u64,
+    pub file: File,
+    /// The real time at which the file was completed, in ms.
+    pub completed_at: Millis,
+}
+
+/// The timeline that the host's server has last written.
+#[derive(Clone, Copy, Debug)]
+struct Written {
+    system_identifier: u64,
+    timeline: u32,
+    /// The number of the first segment that is not complete.
+    next_segment: usize,
+}
+
+/// The timeline history files that a WAL receiver has stored in pg_wal.
+#[derive(Debug)]
+pub(crate) struct Fetched {
+    /// The ID of the copy that has the files.
+    pub copy: u64,
+    pub upstream: Lineage,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct WalFiles {
+    /// The files that wait for the archive, oldest first.
+    pub pending: VecDeque<Pending>,
+    written: Option<Written>,
+    pub fetched: Option<Fetched>,
+    /// The archive that the restore_command in the configuration files reads, if there is one.
+    pub restores_from: Option<Site>,
+}
+
+impl WalFiles {
+    /// Returns true if this host has begun the current timeline of `cluster`.
+    pub(crate) fn writes(&self, cluster: &Cluster) -> bool {
+        let current = (cluster.system_identifier, cluster.wal.timeline());
+        self.written.is_some_and(|it| (it.system_identifier, it.timeline) == current)
+    }
+
+    /// Records that this host has begun the current timeline of `cluster`. Segments that it has
+    /// completed on the parent timeline without archiving, as in a restore, remain to be collected.
+    pub(crate) fn begin_timeline(&mut self, cluster: &Cluster) {
+        let (system_identifier, timeline) = (cluster.system_identifier, cluster.wal.timeline());
+        let mut next_segment = cluster.wal.start_of(timeline) / SEGMENT_RECORDS;
+        let parent = cluster.wal.history().last().map(|switch| switch.timeline);
+        if let Some(old) = self.written
+            && (old.system_identifier, Some(old.timeline)) == (system_identifier, parent)
+        {
+            next_segment = next_segment.min(old.next_segment);
+        }
+        self.written = Some(Written { system_identifier, timeline, next_segment });
+    }
+
+    /// Marks the segments within the first `length` records as ready, if this host wrote them.
+    pub(crate) fn collect_segments(&mut self, cluster: &Cluster, length: usize, now: Millis) {
+        if !self.writes(cluster) {
+            return;
+        }
+        let Some(written) = &mut self.written else { return };
+        let complete = written.next_segment..length / SEGMENT_RECORDS;
+        written.next_segment = written.next_segment.max(complete.end);
+        for file in complete.filter_map(|number| File::segment(&cluster.wal, number)) {
+            let system_identifier = cluster.system_identifier;
+            self.pending.push_back(Pending { system_identifier, file, completed_at: now });
+        }
+    }
+}

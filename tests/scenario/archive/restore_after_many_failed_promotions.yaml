@@ -1,0 +1,10 @@
+scenario: more than 64 promotions fail, and a backup from before the outage still reaches the newest commit
+source: a restore to the latest timeline ends at the first ID that has no history file
+cluster: {write_ms_max: 1000, stream_ms_max: 200}
+environment:
+  archive: {}
+  promotion_fails_ms: [20000, 300000]
+story:
+  - {at_ms: 19000, expect: {leader: some, timeline: 1}}
+  - {at_ms: 20000, fault: {power_cut: {target: leader, ms: 300000}}}
+  - {at_ms: 299000, expect: {leader: none}}
