@@ -137,6 +137,7 @@ mod tests {
     use crate::consensus::context::Example;
     use crate::consensus::io::Outbox;
     use crate::consensus::message::Greeting;
+    use crate::postgres::state::PgState;
 
     fn cluster() -> ClusterState {
         ClusterState {
@@ -152,7 +153,7 @@ mod tests {
     }
 
     fn primary(raft_id: RaftId) -> Facts {
-        Facts { sql: Some(SqlFacts::default()), ..replica(raft_id) }
+        Facts { state: PgState::Running, sql: Some(SqlFacts::default()), ..replica(raft_id) }
     }
 
     fn returned(raft_id: RaftId) -> Facts {
