@@ -2,11 +2,13 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use super::*;
+use crate::node::standby::repair;
 use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::{restart_with_archive, restart_without_archive};
 use crate::postgres::datadir::inspect::{COPIED, STARTED};
 use crate::postgres::testing::{Process, server_with_facts};
 use surus_pure::flow::node::State;
+use surus_pure::node::repair::Symptom;
 use surus_pure::operation::{Source, StopMode};
 
 #[actix::test]
@@ -56,8 +58,11 @@ async fn promotion_restart_uses_configured_port() {
 async fn restore_command_is_disabled_for_one_server_only() {
     let node = FakeNode::new("");
     node.install_programs();
-    let is_disabled = || node.context.seen.borrow().archive_bypass.is_command_disabled();
-    let disable = || node.context.seen.borrow_mut().archive_bypass.disable_command();
+    let is_disabled = || repair::findings(&node.context).bypasses_archive;
+    let disable = || {
+        repair::report(&node.context, Symptom::ArchiveSkipped);
+        assert!(is_disabled());
+    };
     disable();
     let started = start(&node.context, StartAs::Primary { epoch: 3 }).await;
     assert!(started.is_err() && !is_disabled(), "no guard is armed");
