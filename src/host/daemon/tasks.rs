@@ -7,7 +7,7 @@ use crate::node::NodeContext;
 use crate::node::archive::{backlog, history_files, last_backup, retained_wal};
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
-use crate::node::ha_loop::{self, guard_report, rejoin_note, second_primaries, status_log};
+use crate::node::ha_loop::{self, guard_report, second_primaries, status_log};
 use crate::node::health::{
     disk_probe, disk_space, edited_files, log_probe, login_probe, monitor, peer_monitor,
     postmaster_probe, remote_monitor, restored_data, shutdown_watch, tablespace_probe,
@@ -50,7 +50,6 @@ pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>)
     start::<retained_wal::RetainedWal>(context);
     start::<physical::WalRelease>(context);
     start::<postmaster_probe::PostmasterProbe>(context);
-    start::<rejoin_note::RejoinNote>(context);
     start::<restored_data::SuppliedData>(context);
     start::<second_primaries::SecondPrimaries>(context);
     start::<shutdown_watch::ShutdownWatch>(context);

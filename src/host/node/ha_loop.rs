@@ -3,7 +3,7 @@
 pub(crate) mod guard_report;
 mod inputs;
 mod preparation;
-pub(crate) mod rejoin_note;
+mod rejoin_note;
 mod rollout;
 mod scheduled_restart;
 pub(crate) mod second_primaries;
@@ -212,7 +212,7 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
         return;
     }
     match config_files::try_apply_configuration(context, false).await {
-        Ok(true) => context.seen.borrow_mut().versions.applied = version,
+        Ok(true) => context.record_applied_version(version),
         // The next housekeeping pass retries.
         Ok(false) => return,
         Err(problem) => {

@@ -1,11 +1,13 @@
 //! Reports the guard's suspensions and stops of PostgreSQL in the log, the metrics and the history.
-//! The events of crashes and fallbacks share the queue that waits for a majority.
+//! The events of crashes and fallbacks share the queue that waits for a majority. The task also
+//! records the return of a former primary.
 use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::rejoin_note;
 use crate::guard::suspension::{take_episodes, totals, wall_time};
 use crate::node::NodeContext;
 use crate::node::health::monitor::crash;
@@ -61,6 +63,10 @@ impl Task for GuardReport {
             && timeout(PROPOSE_MAX, propose(context, command.clone())).await.is_ok()
         {
             self.pending.pop_front();
+        }
+        // This event does not wait in the queue, because it is true only at the time of its proposal.
+        if view.raft.quorum {
+            timeout(PROPOSE_MAX, rejoin_note::record(context)).await.ok();
         }
         Ok(())
     }
