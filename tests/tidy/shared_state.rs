@@ -7,7 +7,7 @@
 use super::{files_under, read};
 
 const TASKS_MAX: usize = 28;
-const MUTABLE_BORROWS_MAX: usize = 212;
+const MUTABLE_BORROWS_MAX: usize = 141;
 
 /// Counts the mutable borrows of `seen` in a source file, up to its inline tests.
 fn mutable_borrows(source: &str) -> usize {

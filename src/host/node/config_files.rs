@@ -348,7 +348,7 @@ pub fn operator_sets_names(context: &NodeContext) -> bool {
 
 /// Requests that the HA loop rewrite the configuration files.
 pub(crate) fn request_rewrite(context: &NodeContext) {
-    context.seen.borrow_mut().versions.applied = None;
+    context.record_applied_version(None);
     context.wake.housekeeping.set(true);
     context.wake.cycle.notify_one();
 }

@@ -304,7 +304,7 @@ impl FlowActor {
             }
             Correction::Abandon => {
                 self.context.unpublish_machine(self.number, self.frame.machine().flow());
-                self.context.seen.borrow_mut().creation.recovery = None;
+                self.context.replace_recovery_progress(None);
                 self.last_failure = None;
                 self.end(Err(problem), ctx);
             }

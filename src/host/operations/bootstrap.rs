@@ -56,7 +56,7 @@ pub(crate) async fn create_cluster(
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     let config = context.config();
-    context.seen.borrow_mut().creation.recovery = None;
+    context.replace_recovery_progress(None);
     if method == INITDB {
         return initdb(context, mode, &server).await;
     }
@@ -74,7 +74,7 @@ pub(crate) async fn create_cluster(
         empty(context, &server).await?;
     }
     let _doing = context.override_state(PgState::CustomBootstrap);
-    context.seen.borrow_mut().shown.role = Role::Uninitialized;
+    context.show_role(Role::Uninitialized);
     let output = match is_restore {
         true => Box::pin(server.restore_backup(&method, &config.scope)).await?,
         false => server.custom_bootstrap(&method, &config.scope).await?,
@@ -110,7 +110,7 @@ async fn initdb(
 ) -> Result<Report, Problem> {
     let (own, bootstrap) = (context.postgresql()?, mode.section(context));
     empty(context, server).await?;
-    context.seen.borrow_mut().shown.role = Role::Uninitialized;
+    context.show_role(Role::Uninitialized);
     let _doing = context.override_state(PgState::Initializing);
     port_is_free(&own)?;
     let options: Vec<String> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
@@ -348,7 +348,7 @@ pub async fn seal_cluster(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     let server = context.server()?;
     server.files().remove_durably(&server.state_dir.join(APPENDED_HBA))?;
     server.seal().await?;
-    context.seen.borrow_mut().server.data = server.inspect().await?.data;
+    context.record_data(server.inspect().await?.data);
     Ok(Report::Done)
 }
 

@@ -91,14 +91,14 @@ pub async fn clear(
         matches!(&permission, WipePermission::Operator { what } if what == REINITIALIZE);
     let level = if is_requested { tracing::Level::INFO } else { tracing::Level::WARN };
     crate::log::emit!(level, "emptying the data directory: {permission}");
-    context.seen.borrow_mut().local_copy.is_flushed = false;
+    context.replace_flushed(false);
     empty(context, &server).await
 }
 
 /// Removes the contents of the data directory. The caller has checked that this is permitted.
 async fn empty(context: &NodeContext, server: &Server) -> Result<Report, Problem> {
     server.clear_data_directory().await?;
-    context.seen.borrow_mut().server.data = DataDirectory::Empty;
+    context.record_data(DataDirectory::Empty);
     Ok(Report::Done)
 }
 
@@ -224,7 +224,7 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
         tracing::error!(%problem, dir = %dir.display(), "could not archive some WAL; it remains in the given directory");
     }
     tracing::warn!(to = %aside.display(), "moved the data directory aside");
-    context.seen.borrow_mut().server.data = DataDirectory::Empty;
+    context.record_data(DataDirectory::Empty);
     Ok(Report::Done)
 }
 

@@ -144,7 +144,7 @@ fn is_restored_by_operator(
         return Ok(false);
     };
     if is_standby && context.dynamic().standby_cluster.is_none() {
-        context.seen.borrow_mut().remarks.restored_backup = Some(String::from(
+        context.report_restored_backup(String::from(
             "the data directory is a restored backup with standby.signal; to create the cluster \
              from it, rename that file to recovery.signal and restart the daemon",
         ));

@@ -100,7 +100,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     let server = context.server()?; // a restart may have changed its port
     let history = server.own_history(timeline)?.unwrap_or_default();
     let history = context.view().cluster.timelines.abbreviate(history);
-    context.seen.borrow_mut().shown.role = Role::Primary;
+    context.show_role(Role::Primary);
     monitor::poll(context, 0).await;
     if let Some(first) = first {
         record_commits_wait(context, &server, (timeline, first)).await;

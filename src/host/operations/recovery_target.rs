@@ -73,7 +73,7 @@ struct ProgressGuard(Rc<NodeContext>);
 
 impl Drop for ProgressGuard {
     fn drop(&mut self) {
-        self.0.seen.borrow_mut().creation.recovery = None;
+        self.0.replace_recovery_progress(None);
         self.0.wake.poll.notify_one();
     }
 }
@@ -123,7 +123,7 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
 }
 
 pub(super) fn publish_progress(context: &NodeContext, progress: RecoveryProgress) {
-    let before = context.seen.borrow_mut().creation.recovery.replace(progress.clone());
+    let before = context.replace_recovery_progress(Some(progress.clone()));
     let hint = before.map(|before| before.hint);
     if !progress.hint.is_empty() && hint.as_ref() != Some(&progress.hint) {
         tracing::warn!("{}", progress.text());

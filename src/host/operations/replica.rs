@@ -180,7 +180,7 @@ pub async fn copy_cluster(
         pending_wal::archive_pending(context, &server, pending_wal::ARCHIVE_TIMEOUT).await?;
     }
     let _doing = context.override_state(PgState::CreatingReplica);
-    context.seen.borrow_mut().shown.role = Role::Uninitialized;
+    context.show_role(Role::Uninitialized);
     *context.copying.borrow_mut() = CopyOutput::default();
     let method = if uses_delta { None } else { custom(context, name)? };
     match (method, source) {
@@ -203,7 +203,7 @@ pub async fn copy_cluster(
             };
             tokio::join!(copying, config_files::prevalidate(context, &server, &source)).0?;
             server.save_restore_command(None).await?;
-            context.seen.borrow_mut().local_copy.is_flushed = true;
+            context.replace_flushed(true);
         }
         (None, None) => return Err(NO_SOURCE.into()),
     }

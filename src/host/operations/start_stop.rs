@@ -111,7 +111,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     adoption::warn_before_start(context, &server).await?;
     let found = await_running(context, &server, &start_as).await?;
     if found == Found::Ready {
-        context.seen.borrow_mut().versions.applied = None; // its files are unknown
+        context.record_applied_version(None); // its files are unknown
         return started(context, &context.server()?, &start_as).await;
     }
     restore_command::reset_restore_override(context);
@@ -142,7 +142,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     }
     let version = context.seen.borrow().versions.dynamic;
     let mut files = config_files::files(context, &server, standby).await?;
-    if std::mem::take(&mut context.seen.borrow_mut().local_copy.is_flushed)
+    if context.replace_flushed(false)
         && !config_files::may_be_set(context, &server, "recovery_init_sync_method").await
     {
         files.arguments.extend(syncfs_argument(server.version().await?));
@@ -173,7 +173,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     });
     if until_ready(context, begun, missing_segment(context, &server, &start_as)).await? {
         // A change that arrived meanwhile found no server to reload, so housekeeping must apply it.
-        context.seen.borrow_mut().versions.applied = version;
+        context.record_applied_version(version);
     }
     started(context, &server, &start_as).await
 }

@@ -48,7 +48,7 @@ pub async fn apply_configuration(
     requested: bool,
 ) -> Result<(), Problem> {
     if !try_apply_configuration(context, requested).await? {
-        context.seen.borrow_mut().versions.applied = None;
+        context.record_applied_version(None);
     }
     Ok(())
 }

@@ -119,7 +119,7 @@ fn announce_backup(
         context.config().name
     );
     context.warn_once(&notice);
-    context.seen.borrow_mut().remarks.restored_backup = Some(notice);
+    context.report_restored_backup(notice);
     Ok(())
 }
 
@@ -170,7 +170,7 @@ async fn recover(
     };
     let Some(notice) = backup.recovery_notice()? else { return Ok(()) };
     tracing::info!("{notice}");
-    context.seen.borrow_mut().remarks.restored_backup = Some(notice.to_owned());
+    context.report_restored_backup(notice.to_owned());
     may_write()?;
     server.start(&files, Duration::MAX, Ready::ReadWrite).await?;
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await.map(drop)

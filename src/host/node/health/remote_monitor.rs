@@ -343,7 +343,7 @@ fn prefer(context: &NodeContext, server: &Server, section: &StandbyCluster, poll
 
 /// Has housekeeping write the standby's sources again.
 fn request_new_files(context: &NodeContext) {
-    context.seen.borrow_mut().versions.applied = None;
+    context.record_applied_version(None);
     context.wake.housekeeping.set(true);
     context.wake.cycle.notify_one();
 }

@@ -134,8 +134,8 @@ pub(super) async fn restart_if_hung(
 fn disable_restore_command(context: &Rc<NodeContext>) {
     repair::report(context, Symptom::ArchiveSkipped);
     // Otherwise the next housekeeping pass would rewrite the files.
-    let versions = &mut context.seen.borrow_mut().versions;
-    versions.applied = versions.dynamic;
+    let version = context.seen.borrow().versions.dynamic;
+    context.record_applied_version(version);
     watch_bypass(context);
 }
 

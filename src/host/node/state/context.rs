@@ -1,5 +1,6 @@
 //! State shared by a node's flows: configuration, server, journal, and consensus and REST handles.
 mod cutover;
+mod local_updates;
 mod pending_requests;
 mod standby;
 

@@ -89,12 +89,12 @@ pub(crate) async fn reuse_data_directory(
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_overwrite()?;
     tracing::info!("reusing the data directory for a delta copy: {permission}");
-    context.seen.borrow_mut().local_copy.is_flushed = false;
+    context.replace_flushed(false);
     match old {
         Some(old) => upgrade::reuse_data_directory(context, &old).await?,
         None => server.reuse_for_delta().await?,
     }
-    context.seen.borrow_mut().server.data = DataDirectory::Incomplete;
+    context.record_data(DataDirectory::Incomplete);
     Ok(Report::Done)
 }
 

@@ -79,7 +79,7 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
         callbacks::stopped(context, role);
     }
     if role == Role::Primary {
-        context.seen.borrow_mut().shown.role = Role::Demoted;
+        context.show_role(Role::Demoted);
     }
     if policy.occasion == Occasion::DaemonStop {
         Box::pin(pending_wal::report_unarchived(context, &server)).await;
