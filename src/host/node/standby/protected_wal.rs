@@ -45,8 +45,13 @@ fn file(context: &NodeContext) -> PathBuf {
 
 fn read(path: &Path) -> Result<Option<Ahead>, Problem> {
     let action = format!("could not read {}", path.display());
-    let text = private_file::read(path).context(&action)?;
-    text.map_or(Ok(None), |text| serde_json::from_str(&text).context(&action))
+    match private_file::read(path).context(&action)? {
+        Some(text) => serde_json::from_str(&text).context(&action),
+        None if path.try_exists().context(&action)? => {
+            Err(problem!("{action}: it is not a text file that only this OS user can access"))
+        }
+        None => Ok(None),
+    }
 }
 
 /// Keeps the file equal to the current finding.
@@ -140,6 +145,9 @@ async fn has_wal(
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
     use super::*;
     use crate::node::testing::FakeNode;
 
@@ -156,6 +164,9 @@ mod tests {
         assert!(stored(&text).expect("valid").is_some_and(|it| it.standby.end > it.primary.end));
         assert_eq!(stored("null"), Ok(None));
         assert!(stored("{").is_err());
+        assert_eq!(stored("null"), Ok(None));
+        std::fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("the file exists");
+        assert!(read(&path).is_err(), "another OS user may have removed the finding");
     }
 
     #[actix::test]
