@@ -51,7 +51,7 @@ impl Task for WalBounds {
 
 fn next_write(context: &NodeContext, saver: &mut Saver) -> Option<SavedBounds> {
     let (view, dynamic) = (context.view(), context.dynamic());
-    // The first views have no cluster ID, which would make the file appear to be of another cluster.
+    // Without a cluster ID in the view, the file would appear to be of another cluster.
     if view.raft.cluster_id.is_empty() {
         return None;
     }

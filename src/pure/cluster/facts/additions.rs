@@ -36,8 +36,8 @@ pub struct FactAdditions {
     /// down.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_end: Option<(u32, Lsn)>,
-    /// The primary's position that an earlier daemon has saved, until a primary reports its own. The
-    /// consensus sets it.
+    /// The primary's position that an earlier daemon has saved, until a primary reports its own.
+    /// The consensus sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub saved_position: Option<SavedPosition>,
     /// The point of the handover by which this site became the primary site. The consensus sets it.

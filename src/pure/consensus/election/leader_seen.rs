@@ -66,7 +66,7 @@ impl LeaderSeen {
         self.applied_end = end;
     }
 
-    /// Remembers the handover token after a change of the state. The entry that promotes the cluster
+    /// Remembers the handover token after a state change. The entry that promotes the cluster
     /// discards the token, but the leader can fail before its standbys have that WAL (P11).
     pub(crate) fn record_handover(&mut self, cluster: &ClusterState) {
         if let Some(standby) = &cluster.standby {

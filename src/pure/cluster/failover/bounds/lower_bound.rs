@@ -23,7 +23,7 @@ pub(crate) struct Sources<'a> {
 }
 
 impl Sources<'_> {
-    /// Returns an LSN that the primary of the newest timeline has reached, or zero if there is none.
+    /// Returns an LSN that the primary of the newest timeline has reached, or zero if unknown.
     pub(crate) fn lower_bound(&self) -> Lsn {
         if self.cluster.only_follows(self.dynamic) {
             return Lsn(0);

@@ -76,7 +76,7 @@ impl SavedPosition {
 /// The position of the token with which this site has taken over from another site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandoverPoint {
-    /// The value of [`ClusterState::binds_from`] after the promotion, which identifies the handover.
+    /// The value of [`ClusterState::binds_from`] after the promotion. It identifies the handover.
     pub binds_from: u32,
     pub timeline: u32,
     pub lsn: Lsn,

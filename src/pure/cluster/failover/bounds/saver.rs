@@ -1,8 +1,9 @@
 //! Decides when a member saves the primary's position and the point of a handover.
 //!
-//! A member writes at most once per `ttl`. It writes a position only if the primary has advanced and
-//! a possible candidate lags or is silent. That the saved position already excludes the candidate
-//! is not enough: it may pass that position just before a power failure, or from the archive after it.
+//! A member writes at most once per `ttl`. It writes a position only if the primary has advanced
+//! and a possible candidate lags or is silent. It does so even if the saved position already
+//! excludes that candidate. The candidate may pass the position just before a power failure, or
+//! replay the archive afterwards.
 use super::lower_bound::is_replaced;
 use super::saved::{SavedBounds, SavedPosition};
 use crate::cluster::Millis;

@@ -85,7 +85,8 @@ fn only_saved_position_raises_remembered_position() {
 /// Promise P7.
 #[test]
 fn saved_position_ends_with_its_history() {
-    let changes: [(&str, fn(&mut ClusterState)); 6] = [
+    type Change = fn(&mut ClusterState);
+    let changes: [(&str, Change); 6] = [
         ("failover", |it| it.timelines.record(4, &[Switch { timeline: 3, at: Lsn(200) }])),
         ("restore, undo or handover", |it| it.binds_from = 4),
         ("new data", |it| it.initialize = Initialize::Done { system_identifier: "8".into() }),
