@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::Instant;
 
-use surus_pure::cluster::standby::handover::Token;
+use surus_pure::cluster::standby_cluster::handover::Token;
 
 use super::Arguments;
 use super::cluster::{Cluster, wait_until};

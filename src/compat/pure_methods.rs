@@ -342,7 +342,7 @@ mod cluster_standby {
 
 mod cluster_standby_remote {
     use crate::cluster::facts::RemoteFacts;
-    use crate::cluster::standby::remote::RemoteRelation;
+    use crate::cluster::standby_cluster::remote::RemoteRelation;
 
     impl RemoteFacts {
         #[doc(hidden)]

@@ -30,6 +30,7 @@ pub mod suspension;
 pub mod view;
 pub mod watchdog;
 pub mod web_view;
+pub mod why;
 
 pub use surus_statechart as chart;
 

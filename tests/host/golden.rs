@@ -19,7 +19,7 @@ use surus::pure::cluster::slots::logical::LogicalSlotTracker;
 use surus::pure::cluster::state::ClusterState;
 use surus::pure::consensus::recovery::quorum_loss::last_state;
 use surus::pure::consensus::recovery::snapshot_file::Saved;
-use surus::pure::patroni::{cluster, metrics, why};
+use surus::pure::patroni::{cluster, metrics};
 use surus::sim::plan::scenario::Scenario;
 use surus_host::postgres::Server;
 use surus_pure::cluster::facts::FactAdditions;
@@ -31,6 +31,7 @@ use surus_pure::flow::any::resume;
 use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::patroni::bodies::diagnosis::Cause;
 use surus_pure::patroni::bodies::status::Status;
+use surus_pure::why;
 use tempfile::TempDir;
 
 use crate::consensus::peers::{hello, node_with};

@@ -1,6 +1,6 @@
 //! `bootstrap plan`: shows the commands, files and disk space that bootstrapping a cluster would
 //! use, without running anything.
-mod standby;
+mod standby_cluster;
 
 use std::path::{Path, PathBuf};
 
@@ -73,7 +73,7 @@ fn plan(config: &Config) -> Result<Vec<String>, Problem> {
     let mut lines =
         vec![format!("Plan for {name} to bootstrap cluster {scope}. Nothing was run or changed.")];
     if let Some(remote) = Dynamic::from_value(Some(&bootstrap.dcs)).standby_cluster {
-        lines.extend(standby::steps((scope, postgresql), (bootstrap, &remote), argv));
+        lines.extend(standby_cluster::steps((scope, postgresql), (bootstrap, &remote), argv));
         return Ok(lines);
     }
     for (at, method) in bootstrap.methods.iter().enumerate() {

@@ -18,7 +18,7 @@ pub mod replay;
 pub(crate) mod restart;
 pub(crate) mod rollout;
 pub(crate) mod show;
-pub(crate) mod standby;
+pub(crate) mod standby_cluster;
 pub(crate) mod switchover;
 pub(crate) mod tokens;
 pub(crate) mod upgrade;

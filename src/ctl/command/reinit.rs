@@ -22,8 +22,8 @@ use surus_pure::config::{Dynamic, Tags};
 use surus_pure::doctor::preflight::Report;
 use surus_pure::flow::replica_build::{ReplicaBuild, fallbacks};
 use surus_pure::patroni::bodies::cluster::Cluster;
-use surus_pure::patroni::why::diagnosis::build_error;
 use surus_pure::problem::Problem;
+use surus_pure::why::diagnosis::build_error;
 
 const POLL: Duration = Duration::from_millis(500);
 const START_TIMEOUT: Duration = Duration::from_secs(30);

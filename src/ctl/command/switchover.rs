@@ -15,7 +15,7 @@ use surus_pure::cluster::progress::Step;
 use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::patroni::bodies::cluster::{Cluster, Lag};
-use surus_pure::patroni::why::DryRun;
+use surus_pure::why::DryRun;
 
 #[derive(Default)]
 struct SwitchRequest {

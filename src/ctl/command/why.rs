@@ -15,10 +15,10 @@ use crate::ctl::{Outcome, Stop};
 use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::patroni::bodies::diagnosis::Diagnosis;
 use surus_pure::patroni::bodies::status::Status;
-use surus_pure::patroni::why::Explanation;
-use surus_pure::patroni::why::milestones::GuardAction;
 use surus_pure::problem::ResultExt;
 use surus_pure::web_view::{Recording, recorded_why};
+use surus_pure::why::Explanation;
+use surus_pure::why::milestones::GuardAction;
 
 /// The response to `GET /why`.
 #[derive(serde::Deserialize)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::flow::replica_build::BASEBACKUP;
-use surus_pure::patroni::why::diagnosis::build_error;
+use surus_pure::why::diagnosis::build_error;
 
 /// Formats the progress, followed by the last failure if the build is waiting because of it.
 pub fn line(build: &BuildProgress) -> String {

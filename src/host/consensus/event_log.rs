@@ -10,7 +10,7 @@ use tracing::Level;
 use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::failover::phases::LeaderChange;
 use surus_pure::cluster::failover::previous::follows_planned_end;
-use surus_pure::cluster::standby::hold;
+use surus_pure::cluster::standby_cluster::hold;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose, Sync};
 use surus_pure::consensus::event::ConsensusEvent;

@@ -9,13 +9,14 @@ use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, second_primaries, status_log};
 use crate::node::health::{
-    disk_probe, disk_space, edited_files, log_probe, login_probe, monitor, peer_monitor,
-    postmaster_probe, remote_monitor, restored_data, shutdown_watch, tablespace_probe,
+    disk_probe, disk_space, edited_files, log_probe, login_probe, monitor, postmaster_probe,
+    restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
 use crate::node::maintenance::{daily_snapshot, log_size, wal_bounds};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{observer, stale_connection};
+use crate::node::standby_cluster::{peer_monitor, remote_monitor};
 use crate::node::task::{Task, detach, repeat};
 use crate::operations::guard;
 

@@ -25,12 +25,12 @@ use crate::state_files::APPENDED_HBA;
 use surus_pure::config::{CustomMethod, Postgresql};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
-use surus_pure::patroni::why::milestones::note_restore;
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::guc::recovery::describe_target;
 use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::problem::{Problem, problem};
+use surus_pure::why::milestones::note_restore;
 
 pub(crate) use mode::Mode;
 pub use roles::{create_roles, create_superuser};

@@ -7,7 +7,7 @@ use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::{Watchdog, disarm_stale};
 use crate::guard::{Guard, lead, orphans};
 use crate::node::NodeContext;
-use crate::node::health::peer_monitor;
+use crate::node::standby_cluster::peer_monitor;
 use crate::node::task::detach;
 use crate::node::watchdog::open_watchdog;
 use crate::os::clock;

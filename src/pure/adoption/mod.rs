@@ -7,7 +7,7 @@
 mod cache;
 pub mod history;
 mod recovery;
-mod standby;
+mod standby_cluster;
 mod unmanaged;
 
 use serde_json::{Value, json};
@@ -106,7 +106,7 @@ impl Plan {
         };
         plan.obstacle = plan.choose_config(config, own, found).err();
         let remote = Dynamic::from_value(Some(&plan.config)).standby_cluster;
-        plan.follows_remote = remote.as_ref().is_some_and(|it| standby::follows(found, it));
+        plan.follows_remote = remote.as_ref().is_some_and(|it| standby_cluster::follows(found, it));
         plan.may_lead = !found.is_standby || plan.follows_remote || remote.is_some() && !found.runs;
         if found.is_standby && plan.obstacle.is_none() {
             recovery::keep_settings(&mut plan, config, own, found);
@@ -116,7 +116,7 @@ impl Plan {
         }
         plan.standby_names = found.setting("synchronous_standby_names").unwrap_or_default().into();
         if let Some(remote) = remote.filter(|_| plan.obstacle.is_none()) {
-            standby::keep_application_name(&mut plan, config, found, &remote);
+            standby_cluster::keep_application_name(&mut plan, config, found, &remote);
         }
         plan
     }

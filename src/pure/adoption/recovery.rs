@@ -4,7 +4,7 @@
 //! Surus does not rewrite.
 use std::path::Path;
 
-use super::standby::upstream;
+use super::standby_cluster::upstream;
 use super::{Found, Manager, Plan, STANDBY, listed};
 use crate::config::{Config, Dynamic, LIBPQ_KEYWORDS, Postgresql, effective};
 use crate::postgres::guc::inherited::Setting;

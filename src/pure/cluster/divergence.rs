@@ -3,7 +3,7 @@
 //! Only the WAL that the member has decides. A running WAL receiver proves nothing, because
 //! PostgreSQL also requests a timeline whose beginning its replay has already passed.
 use crate::cluster::facts::Facts;
-use crate::cluster::standby::repair::{is_source, may_be_timeline_of_other_site};
+use crate::cluster::standby_cluster::repair::{is_source, may_be_timeline_of_other_site};
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::local::LocalWal;
 use crate::postgres::wal::lsn::Lsn;

@@ -378,7 +378,7 @@ pub struct RemoteFacts {
     /// Error messages, the most severe first.
     pub problems: Vec<String>,
     /// 1 if this cluster's slot on the remote may be in use by another server, and
-    /// [`SLOT_BUSY_POLLS`](crate::cluster::standby::remote::SLOT_BUSY_POLLS) once that is confirmed.
+    /// [`SLOT_BUSY_POLLS`](crate::cluster::standby_cluster::remote::SLOT_BUSY_POLLS) once that is confirmed.
     #[serde(default)]
     pub slot_busy_looks: u8,
 }

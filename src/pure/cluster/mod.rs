@@ -11,7 +11,7 @@ pub mod rewind;
 pub mod rollout;
 mod sites;
 pub mod slots;
-pub mod standby;
+pub mod standby_cluster;
 pub mod state;
 pub mod stop;
 pub mod sync;

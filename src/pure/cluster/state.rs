@@ -11,7 +11,7 @@ use super::failover::phases::LeaderChange;
 use super::failover::timelines::Timelines;
 use super::membership::node_key::NodeKey;
 use super::membership::tokens::IssuedToken;
-use super::standby::handover::Token;
+use super::standby_cluster::handover::Token;
 use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
 use additions::StateAdditions;

@@ -15,7 +15,7 @@ use super::raft::log::MemoryLog;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
 use crate::cluster::RaftId;
-use crate::cluster::standby::hold;
+use crate::cluster::standby_cluster::hold;
 
 impl Consensus {
     pub(super) fn settle(&mut self) {

@@ -8,7 +8,7 @@ use std::fmt;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
-use crate::cluster::standby::hold;
+use crate::cluster::standby_cluster::hold;
 use crate::cluster::state::Order;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::log_entry::LogEntry;

@@ -13,9 +13,9 @@ use crate::patroni::admin::switchover::verdicts;
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use crate::patroni::members;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
-use crate::patroni::why::diagnosis::{build_error, diagnose};
-use crate::patroni::why::outage::{self, OutageKind};
-use crate::patroni::why::{change, commit_remedy};
+use crate::why::diagnosis::{build_error, diagnose};
+use crate::why::outage::{self, OutageKind};
+use crate::why::{change, commit_remedy};
 
 const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
     no_primary,

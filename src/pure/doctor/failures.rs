@@ -2,7 +2,7 @@
 use super::{Finding, Severity, diagnosed, warning};
 use crate::cluster::facts::failure::FailureKind;
 use crate::config::Config;
-use crate::patroni::why::diagnosis::of_error;
+use crate::why::diagnosis::of_error;
 
 /// Returns the finding for the `error` of the last attempt to start PostgreSQL.
 pub fn start_failed(_config: &Config, error: &str) -> Finding {

@@ -5,9 +5,9 @@ use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::patroni::format::units;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
-use crate::patroni::why::diagnosis::diagnose;
 use crate::postgres::guc::settings::CONTROL_BOUNDS;
 use crate::postgres::slot::slot_name;
+use crate::why::diagnosis::diagnose;
 
 /// The amount of WAL that an inactive slot may retain before it is reported (1 GB).
 const RETAINED_WAL_MAX: u64 = 1 << 30;

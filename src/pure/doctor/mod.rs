@@ -42,7 +42,7 @@ pub use super::patroni::bodies::diagnosis::Severity;
 use super::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use super::patroni::format::strip_output;
 use super::patroni::snapshot::Snapshot;
-use super::patroni::why::diagnosis::{diagnose, source_runs};
+use crate::why::diagnosis::{diagnose, source_runs};
 
 /// One detected risk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

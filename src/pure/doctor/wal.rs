@@ -4,7 +4,7 @@ use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::Member;
 use crate::config::Config;
-use crate::patroni::why::diagnosis::of_error;
+use crate::why::diagnosis::of_error;
 
 /// Returns the finding for a replica that needs a `segment` that `upstream` has removed.
 pub fn wal_removed(_config: &Config, upstream: &str, segment: &str) -> Finding {

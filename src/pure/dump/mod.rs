@@ -15,9 +15,10 @@ mod words;
 
 use super::config::redact::redacted;
 use super::config::{Config, Dynamic, NodeConfig};
+use super::patroni::members;
 use super::patroni::snapshot::Snapshot;
-use super::patroni::{members, standby};
 use super::view::{LocalView, View};
+use crate::patroni::standby_cluster;
 
 /// The dump's schema version. Keys may be added within a version, but never renamed or removed.
 pub const SCHEMA: u32 = 1;
@@ -117,12 +118,13 @@ fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
         }
         Some(_) => {}
     }
-    if let Some(remote) = standby::own(snapshot) {
+    if let Some(remote) = standby_cluster::own(snapshot) {
         let problems = remote["problems"].as_array().into_iter().flatten();
         waits.extend(problems.filter_map(Value::as_str).map(str::to_owned));
     }
     waits.extend(
-        standby::waits_for(snapshot).map(|why| format!("promotion of the standby cluster: {why}")),
+        standby_cluster::waits_for(snapshot)
+            .map(|why| format!("promotion of the standby cluster: {why}")),
     );
     if let Some(request) = &cluster.failover {
         let site = cluster.failover_site.as_ref().map(|site| format!("site {site}"));

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
 use crate::cluster::Millis;
-use crate::cluster::standby::remote::RemoteRelation;
+use crate::cluster::standby_cluster::remote::RemoteRelation;
 use crate::cluster::state::FailoverRequest;
 use crate::cluster::state::command::Command;
 use crate::machine::any::Occurrence;

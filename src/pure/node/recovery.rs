@@ -5,7 +5,7 @@
 use crate::cluster::Millis;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::standby::repair::is_under_repair;
+use crate::cluster::standby_cluster::repair::is_under_repair;
 use crate::config::Dynamic;
 
 /// Time without progress after which a recovery is reported.

@@ -10,7 +10,7 @@ use std::ops::Range;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, RemoteFacts};
 use crate::cluster::failover::timelines::Timelines;
-use crate::cluster::standby::remote::remote_lacks_timeline;
+use crate::cluster::standby_cluster::remote::remote_lacks_timeline;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
 use crate::postgres::wal::lsn::Lsn;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::facts::Facts;
 use crate::cluster::rollout::Cue;
-use crate::cluster::standby::remote::RemoteRelation;
+use crate::cluster::standby_cluster::remote::RemoteRelation;
 use crate::cluster::state::{ClusterState, CopyId, FailoverRequest, Sync};
 use crate::cluster::sync::SyncStep;
 use crate::cluster::{Millis, RaftId};
@@ -21,7 +21,7 @@ use crate::operation::{Method, Offer, ReinitOptions, RejoinRules, Remote, Source
 pub mod builder;
 mod compute;
 mod rollout;
-mod standby;
+mod standby_cluster;
 mod upstream;
 
 pub use compute::compute;

@@ -14,7 +14,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::successor::Successor;
 use crate::cluster::slots::{Orphans, Step, flushed_position, leaders_step, replicas_step};
-use crate::cluster::standby::is_handing_over;
+use crate::cluster::standby_cluster::is_handing_over;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;

@@ -9,9 +9,7 @@ use super::bodies::cluster::{
 };
 use super::format::units::ago;
 use super::snapshot::{SUSPENDED, Snapshot, valid_sql_facts};
-use super::why::diagnosis::diagnose;
-use super::why::{commit_remedy, outage};
-use super::{members, sites, standby};
+use super::{members, sites, standby_cluster};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts, Phase};
@@ -24,6 +22,8 @@ use crate::postgres::state::PgState;
 use crate::postgres::version::{Feature, Version};
 use crate::postgres::wal::lsn::Lsn;
 use crate::view::ReceivedFacts;
+use crate::why::diagnosis::diagnose;
+use crate::why::{commit_remedy, outage};
 
 /// Returns the body of `/cluster`. Its last key, `surus`, shows how recent the information is.
 pub fn body(snapshot: &Snapshot) -> Value {
@@ -229,7 +229,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         rollout: rollout::status(snapshot),
         cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),
-        standby: standby::remote(snapshot),
+        standby: standby_cluster::remote(snapshot),
         initialize_failure: cluster.failed_creation().cloned().map(|it| FailedBootstrap {
             node: it.node,
             reason: it.reason,

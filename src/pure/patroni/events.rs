@@ -5,13 +5,13 @@ use serde_json::{Map, Value, json};
 
 use super::format::python_json::dumps;
 use super::snapshot::Snapshot;
-use super::why::loss::{self, Certainty};
-use super::why::origin::origin;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision, HistoryRow};
 use crate::config::public;
 use crate::config::redact::{redacted, redacted_text};
+use crate::why::loss::{self, Certainty};
+use crate::why::origin::origin;
 
 /// The maximum length of an event's text, in characters.
 const TEXT_MAX: usize = 500;

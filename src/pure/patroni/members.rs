@@ -109,7 +109,7 @@ pub fn votes(snapshot: &Snapshot) -> Value {
     json!(count_votes(snapshot))
 }
 
-pub(super) fn count_votes(snapshot: &Snapshot) -> Votes {
+pub(crate) fn count_votes(snapshot: &Snapshot) -> Votes {
     let voters = &snapshot.view.raft.voters;
     let (alive, dead): (Vec<RaftId>, Vec<RaftId>) =
         voters.iter().copied().partition(|id| snapshot.is_responsive(*id));
@@ -121,7 +121,7 @@ pub(super) fn count_votes(snapshot: &Snapshot) -> Votes {
 }
 
 /// A member cannot tell lost voters from a majority behind a partition, so no command is advised.
-pub(super) const IF_VOTERS_ARE_LOST: &str = "the unreachable voters may still be a majority, so \
+pub(crate) const IF_VOTERS_ARE_LOST: &str = "the unreachable voters may still be a majority, so \
     follow disaster-recovery.md only if their hosts are permanently lost";
 
 fn name_of(view: &View, id: RaftId) -> String {

@@ -18,9 +18,8 @@ pub mod members;
 pub mod metrics;
 pub mod sites;
 pub mod snapshot;
-pub mod standby;
+pub mod standby_cluster;
 pub mod status;
-pub mod why;
 
 /// The Patroni release whose interfaces are implemented. Clients parse it as integers, so it must
 /// have exactly the form `N.N.N`.

@@ -101,7 +101,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         sentence: snapshot.local.sentence.clone(),
         lease_deadline_ms: deadline.map(|deadline| deadline.saturating_sub(snapshot.now)),
         failsafe: view.lease.promises.as_ref().map(|promises| failsafe(snapshot, promises)),
-        standby: super::standby::remote(snapshot).filter(|_| snapshot.lease()),
+        standby: super::standby_cluster::remote(snapshot).filter(|_| snapshot.lease()),
         watchdog: facts.filter(|facts| facts.has_postgres).map(|_| watchdog(snapshot)),
         cluster_id: view.raft.cluster_id.clone(),
         joining: view.joining.clone(),

@@ -11,7 +11,7 @@ use crate::cluster::facts::{BuildProgress, FactAdditions, Facts};
 use crate::flow::any::NODE;
 use crate::flow::replica_build::BASEBACKUP;
 use crate::patroni::snapshot::{Snapshot, SyncDuty, valid_sql_facts};
-use crate::patroni::why::diagnosis::diagnose;
+use crate::why::diagnosis::diagnose;
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct MemberData {

@@ -29,8 +29,8 @@ use crate::dump;
 use crate::patroni::admin::cutover;
 use crate::patroni::format::strip_output;
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::why::{self, Explanation};
 use crate::patroni::{cluster, members};
+use crate::why::{self, Explanation};
 
 const PAUSED: &str = "The cluster is paused: there is no automatic failover.";
 

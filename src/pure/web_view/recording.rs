@@ -15,11 +15,11 @@ use crate::dump::publish::hide_private;
 use crate::dump::timeline::Timeline;
 use crate::dump::{SCHEMA, dumps_in};
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::why::milestones::guard_actions;
-use crate::patroni::why::{self, Explanation};
 use crate::problem::{Problem, ResultExt, problem};
 use crate::replay::history::History;
 use crate::view::{LocalView, View};
+use crate::why::milestones::guard_actions;
+use crate::why::{self, Explanation};
 
 /// Stands in for the configuration file, which cannot be restored from a dump. The rules that
 /// describe the cluster use only its scope and name.

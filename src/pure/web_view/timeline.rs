@@ -5,7 +5,7 @@ use super::flows::{Step, millis};
 use super::member::MemberData;
 use crate::cluster::Millis;
 use crate::flow::any::NODE;
-use crate::patroni::why::Change;
+use crate::why::Change;
 
 /// All offsets are in ms since `start_ms`, the time of the old primary's last heartbeat.
 #[derive(Debug, Serialize)]

@@ -11,10 +11,10 @@ use crate::model::remote_hosts::RemoteWatch;
 use crate::model::remote_site::RemoteSite;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::choice::{self, Preference, is_standby};
-use surus_pure::cluster::standby::relay::{self, Upstream};
-use surus_pure::cluster::standby::remote::RemoteRelation;
-use surus_pure::cluster::standby::remote_slot::{SlotCheck, SlotState};
+use surus_pure::cluster::standby_cluster::choice::{self, Preference, is_standby};
+use surus_pure::cluster::standby_cluster::relay::{self, Upstream};
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
+use surus_pure::cluster::standby_cluster::remote_slot::{SlotCheck, SlotState};
 use surus_pure::cluster::state::Purpose;
 use surus_pure::config::StandbyCluster;
 

@@ -8,7 +8,7 @@ use crate::engine::event::DaemonEvent;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use crate::postgres::recovery::Blocker;
-use surus_pure::cluster::standby::repair::outdated_record;
+use surus_pure::cluster::standby_cluster::repair::outdated_record;
 use surus_pure::consensus::io::Input;
 use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Start};
 use surus_pure::node::recovery_timeline::Target;

@@ -14,7 +14,7 @@ use surus_pure::patroni::auth::basic;
 use surus_pure::patroni::format::python_json;
 use surus_pure::patroni::health::{self, probe};
 use surus_pure::patroni::snapshot::Snapshot;
-use surus_pure::patroni::{cluster, failsafe, keys, metrics, standby, status};
+use surus_pure::patroni::{cluster, failsafe, keys, metrics, standby_cluster, status};
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};
@@ -92,7 +92,7 @@ fn change(snapshot: &Snapshot, path: &str, value: &Value) {
         }
         "/reinitialize" => drop(reinit::check(snapshot, body)),
         "/failsafe" => drop(failsafe::check(snapshot, body)),
-        "/promote" => drop(standby::parse_promotion_request(snapshot, body)),
+        "/promote" => drop(standby_cluster::parse_promotion_request(snapshot, body)),
         _ => drop(config::check(body)),
     }
 }

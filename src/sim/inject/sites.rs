@@ -13,7 +13,7 @@ use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
 use crate::postgres::archiver;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::standby::hold;
+use surus_pure::cluster::standby_cluster::hold;
 use surus_pure::cluster::state::Order;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::flow::node::State;

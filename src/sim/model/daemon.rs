@@ -16,7 +16,7 @@ use surus_pure::cluster::progress;
 use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::slots::restarts::Restarts;
-use surus_pure::cluster::standby::peer::PeerState;
+use surus_pure::cluster::standby_cluster::peer::PeerState;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use crate::plan::other_site::OtherSite;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::choice::Preference;
-use surus_pure::cluster::standby::remote_slot::RemoteSlot;
+use surus_pure::cluster::standby_cluster::choice::Preference;
+use surus_pure::cluster::standby_cluster::remote_slot::RemoteSlot;
 use surus_pure::config::StandbyCluster;
 use surus_pure::node::standby::wal_sources::{Slot, WalSources};
 

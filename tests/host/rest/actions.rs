@@ -11,10 +11,10 @@ use surus::pure::patroni::admin::pause::leader_that_is_down;
 use surus::pure::patroni::admin::reinit::{self, Reinit};
 use surus::pure::patroni::admin::restart::{self, Restart};
 use surus::pure::patroni::admin::switchover::{self, Accepted, Action, check, outcome};
-use surus::pure::patroni::standby;
 use surus::pure::postgres::state::PgState;
 use surus::pure::postgres::wal::lsn::Lsn;
 use surus::pure::view::PeerView;
+use surus_pure::patroni::standby_cluster;
 
 use super::node::{LEADER_LSN, Node, leader, replica};
 
@@ -181,7 +181,7 @@ fn even_if_remote_writes_requires_explicit_true() {
     let mut node = replica().standby_cluster();
     node.view.cluster.standby = Some(Standby::default());
     let parse_flag = |terms: Value| {
-        let order = standby::parse_promotion_request(
+        let order = standby_cluster::parse_promotion_request(
             &node.snapshot(),
             terms.as_object().expect("an object"),
         );

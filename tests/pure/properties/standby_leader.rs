@@ -9,7 +9,9 @@
 use std::rc::Rc;
 
 use serde_json::{Value, json};
-use surus_pure::cluster::standby::remote::RemoteRelation::{Foreign, Same, Silent, Unknown};
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation::{
+    Foreign, Same, Silent, Unknown,
+};
 use surus_pure::cluster::state::FailoverRequest;
 use surus_pure::cluster::state::command::Command::{
     self, ClearFailover, Initialised, LeaveStandby, PatchConfig, Release,

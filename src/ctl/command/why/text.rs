@@ -5,8 +5,8 @@ use jiff::Timestamp;
 
 use surus_pure::patroni::bodies::diagnosis::Diagnosis;
 use surus_pure::patroni::format::units::size;
-use surus_pure::patroni::why::milestones::GuardAction;
-use surus_pure::patroni::why::{Change, Check, DryRun, Explanation, Outage, OutageKind, Promotion};
+use surus_pure::why::milestones::GuardAction;
+use surus_pure::why::{Change, Check, DryRun, Explanation, Outage, OutageKind, Promotion};
 
 const WIDTH: usize = 80;
 /// The width of a label, including its indentation.

@@ -13,8 +13,8 @@ use crate::node::NodeContext;
 use crate::node::api::reload;
 use crate::node::config_files;
 use crate::node::diagnostics::host;
-use crate::node::health::remote_monitor;
 use crate::node::provision::preflight;
+use crate::node::standby_cluster::remote_monitor;
 use crate::node::task::{Scope, detach, during};
 use crate::os::clock;
 use crate::rest::backend::Proposal;
@@ -27,7 +27,7 @@ use surus_pure::doctor::preflight::{Action, Report};
 use surus_pure::dump;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::restart::STARTED;
-use surus_pure::patroni::standby::may_rebuild_leader;
+use surus_pure::patroni::standby_cluster::may_rebuild_leader;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 

@@ -5,7 +5,7 @@ use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::Verdict;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::standby::application_name;
+use surus_pure::cluster::standby_cluster::application_name;
 use surus_pure::config::value::method_options::keeps_restore_command;
 use surus_pure::config::{Config, Dynamic, HostPort, PostgresSettings, Postgresql};
 use surus_pure::node::standby::wal_sources::{

@@ -9,7 +9,7 @@ use crate::node::testing::FakeNode;
 use crate::postgres::testing::Process;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::standby::remote_slot::SlotState;
+use surus_pure::cluster::standby_cluster::remote_slot::SlotState;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
 use surus_pure::node::repair::Symptom;

@@ -15,9 +15,9 @@ use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose;
 use crate::os::clock;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::patroni::why::milestones::{has_event, note_fallback};
 use surus_pure::problem::Problem;
 use surus_pure::suspension::event;
+use surus_pure::why::milestones::{has_event, note_fallback};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for which a proposal delays the reports in the log and the metrics.

@@ -5,7 +5,7 @@ use crate::node::NodeContext;
 use crate::node::standby::streaming_check::streams;
 use crate::operations::propose::propose;
 use crate::os::clock;
-use surus_pure::patroni::why::milestones::note_rejoin;
+use surus_pure::why::milestones::note_rejoin;
 
 /// Proposes the event if it is due. A failure is retried at the next call.
 pub(super) async fn record(context: &Rc<NodeContext>) {

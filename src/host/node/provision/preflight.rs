@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{commands, file_access};
-use crate::node::{NodeContext, remote_choice, source};
+use crate::node::standby_cluster::remote_choice;
+use crate::node::{NodeContext, source};
 use crate::postgres::client::session::Session;
 use crate::postgres::datadir::free_space::{size_of, tablespace_sizes};
 use crate::postgres::provision::needs::{Needs, Reader, unreadable_entries};

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::node::remote_choice::narrowed;
 use crate::node::standby::check::Check;
 use crate::node::standby::stalled_replay::record_source_fault;
+use crate::node::standby_cluster::remote_choice::narrowed;
 use crate::node::task::Scope;
 use crate::node::{NodeContext, source};
 use crate::os::clock;
@@ -14,15 +14,15 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
-use surus_pure::cluster::standby::remote::RemoteRelation;
-use surus_pure::cluster::standby::repair::is_source;
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
+use surus_pure::cluster::standby_cluster::repair::is_source;
 use surus_pure::node::source_check::archive::{
     Awaited, FETCH_MS_MAX, LONG_FETCH_MS, Request, Survey,
 };
 use surus_pure::node::source_check::fault::Reported;
 use surus_pure::node::source_check::{Checks, Replayed};
 use surus_pure::operation::Source;
-use surus_pure::patroni::standby::advice_to_rebuild_leader;
+use surus_pure::patroni::standby_cluster::advice_to_rebuild_leader;
 use surus_pure::postgres::restore::missing_wal::may_sample;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};

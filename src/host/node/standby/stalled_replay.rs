@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::standby::check::Check;
+use crate::node::standby_cluster::remote_choice;
 use crate::node::task::Scope;
-use crate::node::{NodeContext, remote_choice, source};
+use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;

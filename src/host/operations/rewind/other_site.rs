@@ -2,9 +2,10 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use crate::node::{NodeContext, remote_choice, source};
+use crate::node::standby_cluster::remote_choice;
+use crate::node::{NodeContext, source};
 use crate::postgres::Server;
-use surus_pure::cluster::standby::repair::is_under_repair;
+use surus_pure::cluster::standby_cluster::repair::is_under_repair;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};

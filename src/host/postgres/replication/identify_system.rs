@@ -15,7 +15,7 @@ use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::lost_wal::crashed_run;
-use surus_pure::cluster::standby::remote_slot::SlotState;
+use surus_pure::cluster::standby_cluster::remote_slot::SlotState;
 use surus_pure::config::{HostPort, PgUser};
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::wal::local::{LocalWal, last_run};

@@ -26,7 +26,7 @@ use surus_pure::config::public;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::admin::{config, fields, hba_check, pause, reinit, restart};
 use surus_pure::patroni::auth::roles;
-use surus_pure::patroni::{Answer, standby};
+use surus_pure::patroni::{Answer, standby_cluster};
 use surus_pure::problem::{Problem, problem};
 use surus_pure::view::View;
 
@@ -231,12 +231,13 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(body) => body,
         Err(reply) => return reply,
     };
-    let order = match snapshot(handle, |snapshot| standby::parse_promotion_request(snapshot, &body))
-    {
+    let order = match snapshot(handle, |snapshot| {
+        standby_cluster::parse_promotion_request(snapshot, &body)
+    }) {
         Ok(order) => order,
         Err(answer) => return answer.into(),
     };
-    let loss = snapshot(handle, standby::promotion_loss);
+    let loss = snapshot(handle, standby_cluster::promotion_loss);
     match propose(handle, Command::PromoteCluster { order }).await {
         Ok(Outcome::Done) => {
             let mut text = String::from("promotion of the cluster requested");

@@ -4,7 +4,7 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::config::local_member::server_of;
-use crate::node::remote_choice;
+use crate::node::standby_cluster::remote_choice;
 use crate::os::procfs::blocking;
 use crate::rest::body::Body;
 use crate::rest::handle::Handle;
@@ -12,7 +12,7 @@ use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
 use surus_pure::config::Dynamic;
 use surus_pure::patroni::admin::fields;
-use surus_pure::patroni::standby::end_of_wal;
+use surus_pure::patroni::standby_cluster::end_of_wal;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(8);
 

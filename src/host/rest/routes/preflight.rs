@@ -17,12 +17,13 @@ use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::config::Config;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::operation::ReinitOptions;
+use surus_pure::patroni::Answer;
 use surus_pure::patroni::admin::reinit;
 use surus_pure::patroni::admin::switchover::preflight::{members_to_check, required_candidate};
 use surus_pure::patroni::admin::switchover::{self, Accepted, Action, site};
 use surus_pure::patroni::cluster;
 use surus_pure::patroni::format::strip_output;
-use surus_pure::patroni::{Answer, why};
+use surus_pure::why;
 
 /// How long a switchover waits for a member's check. The primary accepts writes in the meantime.
 const MEMBER_WAIT: Duration = Duration::from_secs(6);

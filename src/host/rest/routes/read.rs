@@ -22,7 +22,8 @@ use surus_pure::patroni::admin::{config, rollout};
 use surus_pure::patroni::auth::tokens;
 use surus_pure::patroni::format::strip_output;
 use surus_pure::patroni::health::{self, probe};
-use surus_pure::patroni::{cluster, events, keys, members, metrics, status, why};
+use surus_pure::patroni::{cluster, events, keys, members, metrics, status};
+use surus_pure::why;
 use surus_pure::{doctor, dump};
 
 /// The query parameter that adds the restores and upgrades to the history.

@@ -5,7 +5,7 @@
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::standby::is_handing_over;
+use crate::cluster::standby_cluster::is_handing_over;
 use crate::cluster::state::ClusterState;
 
 /// The kind of server that has become the primary.
@@ -49,7 +49,7 @@ fn history_names_another(own: RaftId, cluster: &ClusterState, sql: &SqlFacts) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::standby::handover::Token;
+    use crate::cluster::standby_cluster::handover::Token;
     use crate::cluster::state::{HistoryRow, Lease, Member, Purpose, Standby};
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;

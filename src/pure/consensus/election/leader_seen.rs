@@ -363,7 +363,7 @@ mod tests {
     /// Promises P2 and P11.
     #[test]
     fn promotion_of_site_is_bound_by_token_and_standby_leader() {
-        use crate::cluster::standby::handover::Token;
+        use crate::cluster::standby_cluster::handover::Token;
         use crate::cluster::state::Standby;
         let at = |timeline, lsn| {
             let sql = SqlFacts {

@@ -30,7 +30,7 @@ use super::io::Outbox;
 use super::message::PeerMessage;
 use super::peers::gossip::Gossip;
 use crate::cluster::failover::eligibility::may_lead;
-use crate::cluster::standby::peer::PEER_WRITES;
+use crate::cluster::standby_cluster::peer::PEER_WRITES;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{Decision, Member};
 use crate::cluster::{Millis, RaftId};

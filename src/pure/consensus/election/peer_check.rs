@@ -5,7 +5,7 @@
 //! `peer_cluster` meanwhile.
 use crate::cluster::RaftId;
 use crate::cluster::facts::{FactAdditions, Facts, Phase};
-use crate::cluster::standby::peer::PEER_WRITES;
+use crate::cluster::standby_cluster::peer::PEER_WRITES;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Decision, FailoverRequest};
 use crate::consensus::context::Context;

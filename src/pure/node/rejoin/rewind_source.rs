@@ -4,7 +4,7 @@
 //! standby. The other site's primary serves instead if it has the same history.
 use crate::cluster::facts::RemoteFacts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::standby::remote::RemoteRelation;
+use crate::cluster::standby_cluster::remote::RemoteRelation;
 
 /// Returns true if pg_rewind of this major version accepts a standby as its source.
 pub fn can_rewind_from_standby(major: u32) -> bool {

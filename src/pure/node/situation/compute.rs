@@ -2,7 +2,7 @@
 use jiff::Timestamp;
 
 use super::rollout::{needs_primary, rollout_status};
-use super::standby::standby_status;
+use super::standby_cluster::standby_status;
 use super::upstream::{clone_offers, timeline_behind_since, timeline_diverged_from, upstream};
 use super::{
     HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy, Situation, Sources,
@@ -13,7 +13,7 @@ use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::schedule::is_stale;
-use crate::cluster::standby::hold;
+use crate::cluster::standby_cluster::hold;
 use crate::cluster::state::{FailoverRequest, Purpose};
 use crate::cluster::sync::{SyncStep, next_step, unheard, waits_for_nobody};
 use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permitted_by};

@@ -7,8 +7,10 @@ use crate::cluster::consistency::{fork_from_leader, is_unfit};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::progress::Step;
-use crate::cluster::standby::remote::remote_lacks_timeline;
-use crate::cluster::standby::repair::{is_source, is_under_repair, may_be_timeline_of_other_site};
+use crate::cluster::standby_cluster::remote::remote_lacks_timeline;
+use crate::cluster::standby_cluster::repair::{
+    is_source, is_under_repair, may_be_timeline_of_other_site,
+};
 use crate::cluster::state::Initialize;
 use crate::node::lease_in_pause::Leadership;
 use crate::operation::{Offer, OfferKind, Remote, Source};

@@ -1,8 +1,8 @@
 //! Decides where a standby gets its WAL. The daemon writes the result into PostgreSQL's
 //! configuration, and the simulated standby obeys it.
 use crate::cluster::Millis;
-use crate::cluster::standby::choice::Preference;
-use crate::cluster::standby::remote_slot::SlotVerdict;
+use crate::cluster::standby_cluster::choice::Preference;
+use crate::cluster::standby_cluster::remote_slot::SlotVerdict;
 use crate::config::{Dynamic, Tags};
 use crate::operation::Source;
 use crate::postgres::guc::inherited::RESTORE_COMMAND;

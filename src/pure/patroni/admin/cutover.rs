@@ -25,8 +25,8 @@ use crate::patroni::Answer;
 use crate::patroni::bodies::cutover::{Plan, Progress};
 use crate::patroni::members::count_votes;
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::why::outage::{self, OutageKind};
 use crate::postgres::version::Version;
+use crate::why::outage::{self, OutageKind};
 
 /// Returns the plan, and the change that carries it out. There is no change for a dry run, or
 /// if the same operation is already in progress.

@@ -5,7 +5,7 @@ use super::fields::{self, flag};
 use crate::config::DELTA;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::standby::may_rebuild_leader;
+use crate::patroni::standby_cluster::may_rebuild_leader;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reinit {

@@ -1,7 +1,7 @@
 //! The liveness and readiness probes for container platforms.
 use super::{Query, parameter};
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::standby;
+use crate::patroni::standby_cluster;
 use crate::postgres::state::Role;
 
 /// Returns true if the daemon is making progress. Always returns true during a pause, because a
@@ -24,7 +24,7 @@ pub fn is_making_progress(snapshot: &Snapshot) -> bool {
 pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
     if snapshot.lease() {
         let has_diverged = snapshot.in_standby_cluster() && snapshot.is_draining();
-        return !standby::follows_foreign_cluster(snapshot) && !has_diverged;
+        return !standby_cluster::follows_foreign_cluster(snapshot) && !has_diverged;
     }
     let Some(sql) = snapshot.sql().filter(|_| !snapshot.is_draining()) else {
         return false;

@@ -1,7 +1,7 @@
 //! Builds the situation that every running flow receives.
 use super::cues::rollout_cue;
 use super::{Bytes, identifier, name, rarely, reinit, remote, request, rules, small, source};
-use surus_pure::cluster::standby::remote::RemoteRelation;
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
 use surus_pure::cluster::state::Sync;
 use surus_pure::cluster::sync::SyncStep;
 use surus_pure::node::situation::{

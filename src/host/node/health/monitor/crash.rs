@@ -14,8 +14,8 @@ use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::patroni::why::milestones::note_crash;
 use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::why::milestones::note_crash;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(500);

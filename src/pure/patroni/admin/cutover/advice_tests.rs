@@ -12,9 +12,10 @@ use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Status};
 use crate::doctor::cluster_findings;
 use crate::patroni::admin::{reinit, switchover};
-use crate::patroni::{members, why};
+use crate::patroni::members;
 use crate::postgres::wal::lsn::Lsn;
 use crate::view::View;
+use crate::why;
 
 /// Returns the steps that an operator or a member could propose, whether or not they apply.
 fn steps(state: &ClusterState) -> Vec<Step> {

@@ -6,8 +6,8 @@ use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::stop::describe_unclean;
 use crate::patroni::Answer;
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::why::loss::{self, Certainty};
 use crate::view::View;
+use crate::why::loss::{self, Certainty};
 
 /// Returns how long the client waits for the outcome while no long step runs, in seconds.
 pub fn wait_timeout_s(loop_wait_ms: u64) -> u64 {

@@ -5,9 +5,9 @@ use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
-use crate::patroni::standby::may_rebuild_leader;
-use crate::patroni::why::promotion::Contest;
+use crate::patroni::standby_cluster::may_rebuild_leader;
 use crate::postgres::state::PgState;
+use crate::why::promotion::Contest;
 
 const CHECK_LOGIN: &str = "fix this error; if the login is rejected, check \
     postgresql.authentication.replication on this member and pg_hba on its source";

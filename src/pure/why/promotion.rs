@@ -14,7 +14,7 @@ use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::readiness::reported_obstacle;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::slots::watch::stranded_clients;
-use crate::cluster::standby::handover::LACKS_HANDOVER;
+use crate::cluster::standby_cluster::handover::LACKS_HANDOVER;
 use crate::cluster::state::{FailoverRequest, Verdict};
 use crate::patroni::admin::switchover::{self, Action};
 use crate::patroni::format::units::size;

@@ -6,7 +6,7 @@ use super::{Choice, choose, chosen_host};
 use crate::log::warn_once::OrUnknown;
 use crate::node::{NodeContext, source};
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::activity::Search;
+use surus_pure::cluster::standby_cluster::activity::Search;
 use surus_pure::config::{HostPort, StandbyCluster};
 use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::parse_conninfo;

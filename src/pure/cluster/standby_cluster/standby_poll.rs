@@ -75,7 +75,7 @@ pub fn conclude(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::standby::activity::CONFIRMATION_MS;
+    use crate::cluster::standby_cluster::activity::CONFIRMATION_MS;
     use crate::config::HostPort;
 
     /// Returns the result of two polls that are one confirmation time apart.

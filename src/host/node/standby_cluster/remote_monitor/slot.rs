@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::log::warn_once::OrUnknown;
-use crate::node::remote_choice::source_of;
+use crate::node::standby_cluster::remote_choice::source_of;
 use crate::node::{NodeContext, source};
 use crate::postgres::client::session::literal;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::remote_slot::{SlotCheck, SlotState};
-use surus_pure::cluster::standby::unused_slots::{SlotOnHost, has_read_command};
+use surus_pure::cluster::standby_cluster::remote_slot::{SlotCheck, SlotState};
+use surus_pure::cluster::standby_cluster::unused_slots::{SlotOnHost, has_read_command};
 use surus_pure::config::StandbyCluster;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};

@@ -2,8 +2,8 @@
 use super::{Demotion, Sources, StandbyStatus};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::RemoteFacts;
-use crate::cluster::standby::activity::check_promotion;
-use crate::cluster::standby::remote::{RemoteRelation, is_behind_remote, relation};
+use crate::cluster::standby_cluster::activity::check_promotion;
+use crate::cluster::standby_cluster::remote::{RemoteRelation, is_behind_remote, relation};
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
 

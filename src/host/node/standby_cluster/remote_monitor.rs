@@ -12,19 +12,23 @@ use tokio::sync::oneshot;
 use crate::consensus::Propose;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
-use crate::node::remote_choice::{Choice, Known, POLL_TIMEOUT, poll_with, relay, unlisted};
+use crate::node::standby_cluster::remote_choice::{
+    Choice, Known, POLL_TIMEOUT, poll_with, relay, unlisted,
+};
 use crate::node::state::local::RemoteHosts;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
-use surus_pure::cluster::standby::activity::{Activity, CONFIRMATION_MS, Search, check_promotion};
-use surus_pure::cluster::standby::choice::{Preference, is_standby};
-use surus_pure::cluster::standby::handover::Token;
-use surus_pure::cluster::standby::hold;
-use surus_pure::cluster::standby::outage;
-use surus_pure::cluster::standby::remote::RemoteRelation;
-use surus_pure::cluster::standby::repair::outdated_record;
-use surus_pure::cluster::standby::standby_poll::{StandbyPoll, conclude};
+use surus_pure::cluster::standby_cluster::activity::{
+    Activity, CONFIRMATION_MS, Search, check_promotion,
+};
+use surus_pure::cluster::standby_cluster::choice::{Preference, is_standby};
+use surus_pure::cluster::standby_cluster::handover::Token;
+use surus_pure::cluster::standby_cluster::hold;
+use surus_pure::cluster::standby_cluster::outage;
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
+use surus_pure::cluster::standby_cluster::repair::outdated_record;
+use surus_pure::cluster::standby_cluster::standby_poll::{StandbyPoll, conclude};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::config::StandbyCluster;
 use surus_pure::postgres::state::Role;

@@ -1,15 +1,15 @@
 //! Polls `peer_cluster`, and keeps a returning site from starting a second primary. The rules are
-//! in [`surus_pure::cluster::standby::peer`].
+//! in [`surus_pure::cluster::standby_cluster::peer`].
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
-use crate::node::remote_choice::{choose, unlisted};
+use crate::node::standby_cluster::remote_choice::{choose, unlisted};
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
-use surus_pure::cluster::standby::activity::Search;
-use surus_pure::cluster::standby::peer::{demotion_command, suggests_unlisted_primary};
+use surus_pure::cluster::standby_cluster::activity::Search;
+use surus_pure::cluster::standby_cluster::peer::{demotion_command, suggests_unlisted_primary};
 use surus_pure::config::StandbyCluster;
 use surus_pure::problem::{Problem, problem};
 

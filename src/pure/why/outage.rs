@@ -7,7 +7,7 @@ use crate::cluster::RaftId;
 use crate::cluster::facts::candidacy::is_deadlocked;
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible, lost_wal_rule};
-use crate::cluster::standby::peer::demotion_command;
+use crate::cluster::standby_cluster::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
 use crate::patroni::admin::cutover::advice;

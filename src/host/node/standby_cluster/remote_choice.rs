@@ -1,4 +1,4 @@
-//! Polls the hosts of the other site and chooses one, by [`surus_pure::cluster::standby::choice`].
+//! Polls the hosts of the other site and chooses one, by [`surus_pure::cluster::standby_cluster::choice`].
 //! Streaming, comparisons, rewinds and copies all use this choice.
 pub(crate) mod relay;
 pub(crate) mod unlisted;
@@ -12,8 +12,8 @@ use tokio::time::{Instant, timeout_at};
 use crate::node::{NodeContext, source};
 use crate::postgres::Server;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::choice::{self, Preference};
-use surus_pure::cluster::standby::remote::RemoteRelation;
+use surus_pure::cluster::standby_cluster::choice::{self, Preference};
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
 use surus_pure::config::{HostPort, Postgresql, StandbyCluster};
 use surus_pure::operation::Source;
 use surus_pure::problem::Problem;

@@ -1,4 +1,4 @@
-//! Queries the upstreams of the listed standbys, for [`surus_pure::cluster::standby::relay`].
+//! Queries the upstreams of the listed standbys, for [`surus_pure::cluster::standby_cluster::relay`].
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
@@ -8,8 +8,8 @@ use super::{Choice, source_of};
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use surus_pure::cluster::facts::RemoteFacts;
-use surus_pure::cluster::standby::choice::is_standby;
-use surus_pure::cluster::standby::relay::{self, Upstream};
+use surus_pure::cluster::standby_cluster::choice::is_standby;
+use surus_pure::cluster::standby_cluster::relay::{self, Upstream};
 use surus_pure::config::{HostPort, StandbyCluster};
 use surus_pure::problem::Problem;
 

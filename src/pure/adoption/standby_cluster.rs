@@ -1,6 +1,6 @@
 //! Recognizes the leader of an existing standby cluster, and keeps the name under which it streams.
 use super::{Found, Manager, Plan, STANDBY};
-use crate::cluster::standby::application_name;
+use crate::cluster::standby_cluster::application_name;
 use crate::config::{Config, StandbyCluster};
 use crate::postgres::conninfo::parse_conninfo;
 

@@ -7,7 +7,7 @@ use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Facts, 
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
 use crate::patroni::snapshot::Snapshot;
-use crate::patroni::standby::advice_to_rebuild_leader;
+use crate::patroni::standby_cluster::advice_to_rebuild_leader;
 use crate::postgres::state::PgState;
 
 /// Returns the last error of a build, unless a later attempt is running.

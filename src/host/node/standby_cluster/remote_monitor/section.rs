@@ -5,8 +5,8 @@ use std::rc::Rc;
 use serde_json::Value;
 
 use crate::node::NodeContext;
-use crate::node::remote_choice::{POLL_TIMEOUT, choose};
-use surus_pure::cluster::standby::remote::RemoteRelation;
+use crate::node::standby_cluster::remote_choice::{POLL_TIMEOUT, choose};
+use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::{Dynamic, HostPort, StandbyCluster};

@@ -9,10 +9,10 @@ use super::bodies::cluster::{Remote, RemoteAnswer};
 use super::snapshot::Snapshot;
 use crate::cluster::consistency::Contradiction;
 use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::standby::activity::check_promotion;
-use crate::cluster::standby::handover::Token;
-use crate::cluster::standby::hold;
-use crate::cluster::standby::remote::{RemoteRelation, relation};
+use crate::cluster::standby_cluster::activity::check_promotion;
+use crate::cluster::standby_cluster::handover::Token;
+use crate::cluster::standby_cluster::hold;
+use crate::cluster::standby_cluster::remote::{RemoteRelation, relation};
 use crate::cluster::state::Order;
 use crate::postgres::wal::lsn::Lsn;
 

@@ -18,7 +18,7 @@ use surus_pure::flow::node::State;
 use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
 use surus_pure::patroni::bodies::diagnosis::Cause;
 use surus_pure::patroni::format::units;
-use surus_pure::patroni::standby::loss_warning;
+use surus_pure::patroni::standby_cluster::loss_warning;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The shortest interval between polls while writes may be paused on both sites.

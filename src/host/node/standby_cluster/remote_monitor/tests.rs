@@ -1,7 +1,7 @@
 use serde_json::json;
 
 use super::*;
-use crate::node::remote_choice::narrowed;
+use crate::node::standby_cluster::remote_choice::narrowed;
 use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::operation::Source;

@@ -1,0 +1,4 @@
+//! Observes the other site: the remote of a standby cluster, and the peer of a primary cluster.
+pub(crate) mod peer_monitor;
+pub(crate) mod remote_choice;
+pub mod remote_monitor;
