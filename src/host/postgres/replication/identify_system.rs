@@ -113,7 +113,7 @@ impl Server {
         let read = format!("READ_REPLICATION_SLOT {}", identifier(slot));
         let output = self.psql_command(from, &read).run().await?.stdout;
         let position = output.split('|').nth(1).filter(|text| !text.is_empty());
-        Ok(position.map(str::parse::<Lsn>).transpose()?)
+        position.map(str::parse::<Lsn>).transpose()
     }
 
     /// Returns the state of this slot on the server at `from`. A holder is identified by the

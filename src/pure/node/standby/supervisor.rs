@@ -162,7 +162,8 @@ impl Supervisor {
                 self.deliver(node, event, journal)?;
             }
             Some(Response::Restart(event, reason)) => {
-                if self.deliver(node, event, journal)? {
+                let is_accepted = self.deliver(node, event, journal)?;
+                if is_accepted {
                     self.has_requested_restart = true;
                     orders.push(Order { repair: Repair::Restart, reason });
                 }

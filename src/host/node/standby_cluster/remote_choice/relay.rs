@@ -46,7 +46,7 @@ async fn classify(
     let at = source_of(section, standby);
     let found = tokio::time::timeout(TIMEOUT, upstream(context, &at)).await;
     let found = found.unwrap_or_else(|_| Err(Problem::from("the query timed out")));
-    let hosts = found.or_unknown(&format!("determine the upstream of {}", at.host))??.hosts();
+    let hosts = found.or_unknown(format!("determine the upstream of {}", at.host))??.hosts();
     let is_upstream = |host: &HostPort| hosts.iter().any(|it| it.is_same(host));
     let view = context.view();
     if view.cluster.members.values().filter_map(|it| it.host_port()).any(|it| is_upstream(&it)) {

@@ -59,7 +59,7 @@ impl SiteSlot<'_> {
             let host = answer.answered_by.clone()?;
             let read = tokio::time::timeout(SURVEY_TIMEOUT, self.position(answer)).await;
             let read = read.unwrap_or_else(|_| Err(Problem::from("the query timed out")));
-            let restart_lsn = read.or_unknown(&format!("check for an unused slot on {host}"))??;
+            let restart_lsn = read.or_unknown(format!("check for an unused slot on {host}"))??;
             Some(SlotOnHost { host, restart_lsn, shared_end: own_end.min(answer.position) })
         });
         join_all(reads).await.into_iter().flatten().collect()
@@ -76,6 +76,6 @@ impl SiteSlot<'_> {
             "SELECT restart_lsn FROM pg_catalog.pg_replication_slots WHERE slot_name = {}",
             literal(self.name)
         );
-        Ok(session.value(&query).await?.map(|text| text.parse::<Lsn>()).transpose()?)
+        session.value(&query).await?.map(|text| text.parse::<Lsn>()).transpose()
     }
 }
