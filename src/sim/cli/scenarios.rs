@@ -37,7 +37,10 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     let files = files(path).map_err(|error| problem!("{}: {error}", path.display()))?;
     let plan = |file: &PathBuf| match read(file)? {
         (scenario, schedule) if schedule.is_empty() => Ok(scenario.plan),
-        _ => Err(problem!("{}: `cutovers` and `long_steps` cannot be varied", file.display())),
+        _ => Err(problem!(
+            "{}: `cutovers`, `long_steps`, `revert` and `environment` cannot be varied",
+            file.display()
+        )),
     };
     let plans: Vec<Plan> = files.iter().map(plan).collect::<Result<_, _>>()?;
     match plans.is_empty() {
