@@ -126,7 +126,9 @@ impl Server {
     ) -> Result<SlotState, Problem> {
         self.write_passfile(&from.passfile).await?;
         let take = format!("START_REPLICATION SLOT {} PHYSICAL FFFFFFFF/0", identifier(slot));
-        let program = self.psql_command(from, &take).args(["-v", "VERBOSITY=verbose"]);
+        // A standby of PostgreSQL 13 refuses to look for the slot before IDENTIFY_SYSTEM.
+        let program = self.psql_command_for_all(from, &["IDENTIFY_SYSTEM", &take]);
+        let program = program.args(["-v", "VERBOSITY=verbose"]);
         let output = program.run_any(&mut |_, _| true).await?;
         if output.code == NO_CONNECTION || output.code < 0 {
             let failure = output.failure("psql");

@@ -16,7 +16,7 @@ const IDENTITY: &str = "7000000000000000007";
 const PSQL: &str = r#"echo "$*" >> DIR/asked
 case "$*" in
 *10.1.0.1*) exit 2;;
-*START_REPLICATION*10.1.0.2*) echo 'ERROR:  42704: it does not exist' >&2; exit 1;;
+*IDENTIFY_SYSTEM*START_REPLICATION*10.1.0.2*) echo 'ERROR:  42704: no such slot' >&2; exit 1;;
 *START_REPLICATION*) echo "ERROR:  55006: in use by $(cat DIR/taken)" >&2; exit 1;;
 *CREATE_REPLICATION*) test ! -e DIR/taken || { echo 'ERROR:  42710: it exists' >&2; exit 1; };;
 *) printf '7000000000000000007|3|0/3000148|\n160001\n'
