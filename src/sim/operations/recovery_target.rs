@@ -4,6 +4,7 @@ use crate::engine::event::HostEvent;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::host::Host;
+use crate::postgres::blocking::is_blocked;
 use surus_pure::operation::Report;
 
 pub fn await_recovery(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Progress {
@@ -13,6 +14,11 @@ pub fn await_recovery(host: &mut Host, work: &mut Work, ctx: &mut Context) -> Pr
     };
     if server.accepts && !server.in_recovery {
         return Done(Report::Done);
+    }
+    if is_blocked(host) {
+        // The server reaches its target only after restore_command has returned.
+        work.generation = None;
+        return Again(50);
     }
     if work.generation.is_none() && server.accepts {
         let generation = server.generation;
