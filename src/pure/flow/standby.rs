@@ -124,6 +124,7 @@ impl Standby {
     ///
     /// The record of earlier repairs outlasts a change of timeline. A restarted standby begins on
     /// the timeline of its restartpoint, and would otherwise be restarted again and again.
+    /// A crash outlasts a later timeline, which the standby can reach before it is compared.
     pub fn applying_to(&self, subject: Subject) -> Standby {
         if subject.copy != 0 && subject.copy != self.copy {
             return Standby::default();
@@ -131,11 +132,14 @@ impl Standby {
         let is_other_timeline = |finding: &mut OnTimeline| {
             finding.timeline.zip(subject.timeline).is_some_and(|(found, now)| found != now)
         };
+        let is_ahead_of_data = |finding: &mut OnTimeline| {
+            finding.timeline.zip(subject.timeline).is_some_and(|(found, now)| found > now)
+        };
         let has_ended = |recovery: &mut Recovery| {
             subject.recovery_pid.is_some() && subject.recovery_pid != recovery.pid
         };
         let mut kept = self.clone();
-        kept.crashed.take_if(is_other_timeline);
+        kept.crashed.take_if(is_ahead_of_data);
         kept.skips_restartpoint.take_if(is_other_timeline);
         kept.stranded.take_if(is_other_timeline);
         kept.abandoned_wal.take_if(has_ended);

@@ -72,7 +72,8 @@ fn no_finding_outlives_its_copy_or_timeline(step: &Step) {
     if let (EventKind::ServerObserved, Some(now)) = (&step.event.kind, step.event.subject.timeline)
     {
         let known = &step.after;
-        for finding in [known.crashed, known.skips_restartpoint, known.stranded].iter().flatten() {
+        assert!(known.crashed.is_none_or(|crash| crash.timeline <= Some(now)), "{step:?}");
+        for finding in [known.skips_restartpoint, known.stranded].iter().flatten() {
             assert!(finding.timeline.is_none_or(|found| found == now), "{step:?}");
         }
     }

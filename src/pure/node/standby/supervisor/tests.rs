@@ -199,22 +199,36 @@ fn promotion_waits_for_no_record_and_ends_flow() {
 
 #[test]
 fn findings_survive_restart_but_not_another_copy_or_timeline() {
-    let changes: [fn(&mut NodeState); 2] = [|it| it.copy = 8, |it| it.sql.timeline = 2];
+    let changes: [fn(&mut NodeState); 2] = [|it| it.copy = 8, |it| it.sql.timeline = 1];
     for change in changes {
         let mut node = Node::default();
+        node.state.sql.timeline = 2;
         node.state.phase = Phase::Building;
         node.report(Symptom::HistoryCompared { skips_restartpoint: true });
-        node.report(Symptom::CrashedPrimary { timeline: 1 });
+        node.report(Symptom::CrashedPrimary { timeline: 2 });
         node.report(Symptom::CopyStranded);
         node.restart_daemon();
         let known = |it: Standby| [it.crashed, it.skips_restartpoint, it.stranded];
-        assert_eq!(known(node.findings()), [Some(OnTimeline { timeline: Some(1) }); 3]);
+        assert_eq!(known(node.findings()), [Some(OnTimeline { timeline: Some(2) }); 3]);
         change(&mut node.state);
         assert_eq!(known(node.findings()), [None; 3]);
         node.report(Symptom::Round);
         node.state = NodeState::default();
+        node.state.sql.timeline = 2;
         assert_eq!(known(node.findings()), [None; 3], "the findings have been discarded");
     }
+}
+
+/// The comparison counts the lost commits, but a standby can follow the new timeline before it.
+#[test]
+fn crash_is_remembered_on_later_timeline_until_comparison() {
+    let mut node = Node::default();
+    node.report(Symptom::CrashedPrimary { timeline: 1 });
+    node.state.sql.timeline = 2;
+    node.report(Symptom::Round);
+    assert_eq!(node.findings().crashed, Some(OnTimeline { timeline: Some(1) }));
+    node.report(Symptom::HistoryCompared { skips_restartpoint: false });
+    assert_eq!(node.findings().crashed, None);
 }
 
 #[test]
