@@ -1,4 +1,4 @@
-//! Repeats a failing action at a decreasing rate (P12).
+//! Repeats a failing action at a decreasing rate.
 use crate::cluster::Millis;
 
 /// The longest delay, unless the manual documents a longer one for an action.

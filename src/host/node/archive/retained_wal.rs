@@ -184,7 +184,6 @@ mod tests {
         node
     }
 
-    /// Promise P12.
     #[actix::test]
     async fn failing_command_runs_twice_per_attempt_and_again_after_reload() {
         let node = retaining_node("echo >> DIR/runs; test -e DIR/repaired").await;
