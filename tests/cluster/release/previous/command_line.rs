@@ -104,7 +104,7 @@ fn commands_without_a_cluster_keep_their_exit_codes() {
 }
 
 /// The scenarios whose expectations a later version does not meet, with that version.
-const RETIMED: [(&str, &str); 3] = [
+const RETIMED: [(&str, &str); 4] = [
     // A suspended former primary restarts only when it learns that its lease has ended, so the
     // promotion comes later.
     ("leader_leads_again_and_is_cut_off_at_once.yaml", "0.6.0"),
@@ -113,6 +113,8 @@ const RETIMED: [(&str, &str); 3] = [
     // The candidate has all WAL, and the lost release of the lease is repeated. The switchover
     // therefore completes when the links return, instead of waiting for the lease to expire.
     ("cut_off_while_it_stops_to_hand_over.yaml", "0.9.0"),
+    // The next leader reuses the timeline ID of the failed promotion.
+    ("deposed_leader_after_a_failed_promotion.yaml", "0.10.0"),
 ];
 
 #[test]
