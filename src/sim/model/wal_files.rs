@@ -25,7 +25,7 @@ struct Written {
     next_segment: usize,
 }
 
-/// The timeline history files that a WAL receiver has stored in pg_wal.
+/// The timeline history files that a WAL receiver or pg_rewind has stored in pg_wal.
 #[derive(Debug)]
 pub(crate) struct Fetched {
     /// The ID of the copy that has the files.

@@ -5,6 +5,7 @@ use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::remote_site::REMOTE;
+use crate::model::wal_files::Fetched;
 use crate::plan::long_steps::Kind;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::slots::Slots;
@@ -97,6 +98,8 @@ fn attempt(
     (ours.standby, ours.unripe, ours.copy) = (true, true, copy);
     // pg_rewind removes all slots.
     ours.slots = Slots::none(ours.wal.len());
+    // It also copies the source's pg_wal, which contains the history files.
+    world.hosts[at].wal_files.fetched = Some(Fetched { copy, upstream: source.lineage() });
     Ok(Done(Report::Done))
 }
 

@@ -8,6 +8,7 @@ use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::model::long_steps::Worker;
 use crate::plan::long_steps::Kind;
+use crate::postgres::blocking::is_blocked;
 use crate::postgres::logical_slots::after_promotion;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::failover::lost_wal::Evidence;
@@ -57,12 +58,11 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
             return Done(Report::HasLed);
         }
         work.restarts = Some(PromotionRestarts::new(host.local(ctx), timeouts));
-        ctx.begin_step(
-            host.at,
-            (Kind::Promotion, Worker::Server(generation)),
-            work.requested_at,
-            None,
-        );
+        // A server that waits for a hanging command replays nothing.
+        if !is_blocked(host) {
+            let step = (Kind::Promotion, Worker::Server(generation));
+            ctx.begin_step(host.at, step, work.requested_at, None);
+        }
         request_promotion(host, wanted, ctx);
     } else if host.postgres.responds() && std::mem::take(&mut work.promotes_again) {
         if let Some(progress) = unless_guarded(host, ctx) {

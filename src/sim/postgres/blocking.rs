@@ -2,6 +2,7 @@
 use super::recovery::Blocker;
 use crate::engine::context::Context;
 use crate::model::host::Host;
+use crate::plan::long_steps::Kind;
 
 /// Blocks the recovery of the host's server, unless it is already blocked.
 pub fn block(host: &mut Host, blocker: Blocker, ctx: &mut Context) {
@@ -17,7 +18,9 @@ pub fn block(host: &mut Host, blocker: Blocker, ctx: &mut Context) {
 pub(crate) fn try_archive(host: &mut Host, ctx: &mut Context) -> bool {
     let server = host.postgres.server.as_ref();
     let runs = server.is_some_and(|server| server.in_recovery && !server.recovery.lacks_archive);
-    if runs && ctx.now < host.restore_hangs_until {
+    // A long replay advances, so it has the WAL that it needs.
+    let replays = ctx.remaining_ms(host.at, &[Kind::Promotion]).is_some();
+    if runs && !replays && ctx.now < host.restore_hangs_until {
         block(host, Blocker::RestoreCommand, ctx);
     }
     !is_blocked(host)
