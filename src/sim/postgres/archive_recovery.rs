@@ -49,6 +49,11 @@ pub(crate) fn restore(host: &mut Host, ctx: &Context) {
     let Some(cluster) = host.postgres.cluster_mut() else { return };
     let wal = &mut cluster.wal;
     let wanted = fixed.unwrap_or_else(|| archive.latest(wal.timeline()));
+    // `latest` also finds the histories in pg_wal. The upstream then provides the WAL.
+    let fetched = host.wal_files.fetched.as_ref().filter(|it| it.copy == cluster.copy);
+    if fixed.is_none() && fetched.is_some_and(|it| it.upstream.timeline > wanted) {
+        return;
+    }
     let target = if archive.is_reachable(wal, wanted) { wanted } else { wal.timeline() };
     archive.replay(wal, target);
     let replayed = wal.len();

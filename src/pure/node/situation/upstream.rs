@@ -145,13 +145,16 @@ fn leader<'a>(s: &'a Sources, lease: &LeaseStatus) -> Option<&'a Facts> {
 /// Returns the leader's timeline once this node has replayed an older timeline past the leader's
 /// switch point. A lagging replica replays all WAL that it has received, including WAL that the
 /// leader never had. A comparison made before it got that far would not have found a divergence.
-/// The same applies to a comparison with another timeline that had the same ID.
+/// The same applies to a comparison with another timeline that had the same ID, and to a replica
+/// that has followed the archive to a timeline which the leader has skipped.
 pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
     let newest = timeline_behind_since(s, lease).filter(|it| *it != TIMELINE_IS_CHANGING)?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
     let lead = leader(s, lease)?.sql.as_ref()?;
     let is_past = fork_from_leader(s.cluster, lead, own).is_some();
-    (is_past || may_collide(s, own, lead)).then_some(newest)
+    let is_abandoned =
+        lead.left.is_some_and(|left| left.timeline < own.timeline && own.timeline < lead.timeline);
+    (is_past || is_abandoned || may_collide(s, own, lead)).then_some(newest)
 }
 
 /// Returns the running members as base backup sources, best first: members tagged `clonefrom`, then

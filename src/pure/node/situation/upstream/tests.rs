@@ -134,6 +134,24 @@ fn replay_past_switch_point_is_divergence() {
     assert_eq!(found(501, Some("streaming")), (None, None));
 }
 
+/// A leader archived timeline 2 and was lost before it had recorded that timeline.
+#[test]
+fn replica_on_skipped_timeline_is_compared_again() {
+    let led = cluster(json!({}), Some(2));
+    let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
+    let left = Some(Switch { timeline: 1, at: Lsn(500) });
+    let lead = Some(SqlFacts { timeline: 3, left, ..SqlFacts::default() });
+    let b = Facts { sql: lead, ..facts(2, "b", json!({})) };
+    let found = |timeline| {
+        let sql =
+            SqlFacts { in_recovery: true, timeline, replay_lsn: Lsn(500), ..SqlFacts::default() };
+        let own = Facts { sql: Some(sql), ..facts(1, "a", json!({})) };
+        let heard = BTreeMap::from([(1, &own), (2, &b)]);
+        Situation::compute(sources(&led, (&dynamic, &settings), &heard)).timeline_diverged_from
+    };
+    assert_eq!([1, 2, 3].map(found), [None, Some(3), None]);
+}
+
 /// The replica had not diverged when compared before the rewind, and would never stream again.
 #[test]
 fn replica_ahead_of_rewound_leader_is_compared_again() {
