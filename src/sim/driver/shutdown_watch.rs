@@ -42,8 +42,8 @@ pub(super) fn watch(host: &mut Host, ctx: &mut Context) {
     }
 }
 
-/// Closes the daemon's sessions in a smart shutdown, and turns it into a fast shutdown if the rule
-/// says so. A request that is due is noticed in the next round.
+/// Closes the daemon's sessions during a smart shutdown. Requests a fast shutdown if the daemon
+/// takes the shutdown over. The daemon notices a smart shutdown one round after it has begun.
 fn watch_smart_shutdown(host: &mut Host, ctx: &mut Context) {
     let (Some(daemon), Some(server)) = (&host.daemon, &mut host.postgres.server) else { return };
     let now = ctx.now;

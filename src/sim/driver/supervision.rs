@@ -19,7 +19,8 @@ use surus_pure::postgres::version::Version;
 /// The version of a simulated server, as far as the bypass of its archive depends on it.
 pub(crate) const VERSION: Version = Version(150_000);
 
-/// Continues the flow of an earlier daemon. The journal also stands for the daemon's `ahead.json`.
+/// Continues the flow of an earlier daemon. The simulator has no `ahead.json`, and reads that
+/// file's finding from the journal.
 pub(crate) fn resume(host: &mut Host) {
     let Some(daemon) = &mut host.daemon else { return };
     daemon.standby = Supervisor::resume(host.disk.last_record(Standby::ID).as_ref());

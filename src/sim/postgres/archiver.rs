@@ -38,8 +38,9 @@ pub(crate) fn can_archive(ctx: &Context) -> bool {
         && !fails.is_some_and(|(from, until)| (from..until).contains(&ctx.now))
 }
 
-/// Lets a primary archive a timeline that it has begun. No promise covers the timeline of a manual
-/// promotion or of one that has slept beyond its lease, so those count only once Surus keeps them.
+/// Lets a primary archive a timeline that it has begun. No promise covers a manual promotion, or a
+/// promotion on a host that has slept beyond its lease. The timeline of such a promotion is
+/// archived only if Surus keeps it.
 pub(crate) fn notice_promotion(host: &mut Host, ctx: &mut Context) {
     if !host.postgres.is_manually_promoted() && ctx.now >= host.guard.waking_until {
         begin_timeline(host, ctx);

@@ -1,6 +1,6 @@
 //! Simulates logical slots and their consumers. This applies only to scenarios with `has_consumer`,
 //! because replicas restart to load their slot copies. If `slots` never declares a logical slot,
-//! the consumer creates its own.
+//! the consumer creates an undeclared slot.
 //!
 //! The production code decides where a copy starts, how far it advances and whether a consumer may
 //! continue with it. Only the behavior of PostgreSQL up to version 16 is simulated.
