@@ -1,4 +1,6 @@
 //! Repeats a failing action at a decreasing rate.
+pub mod outage;
+
 use crate::cluster::Millis;
 
 /// The longest delay, unless the manual documents a longer one for an action.
@@ -9,6 +11,18 @@ pub const LONGEST_DELAY_MS: Millis = 60_000;
 pub struct Limits {
     pub first_ms: Millis,
     pub longest_ms: Millis,
+}
+
+impl Limits {
+    pub const fn up_to_a_minute(first_ms: Millis) -> Limits {
+        Limits { first_ms, longest_ms: LONGEST_DELAY_MS }
+    }
+
+    /// Returns the delay after a failure that follows `earlier` others. An action whose failures are
+    /// counted in a stored format uses this function instead of a [`Backoff`].
+    pub fn delay_ms(self, earlier: u32) -> Millis {
+        self.first_ms.saturating_mul(2_u64.saturating_pow(earlier)).min(self.longest_ms)
+    }
 }
 
 /// The circumstances whose change may have repaired a fault, and therefore ends a delay.
@@ -25,8 +39,8 @@ pub struct Conditions {
 /// The failures of one action. The default value has none, so that the action is due.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Backoff {
-    /// The delay after the last failure, or 0 after a reset.
-    delay_ms: Millis,
+    /// The number of failures since the last reset.
+    failures: u32,
     due_at: Millis,
     /// The furthest point that an attempt has reached since the last success.
     furthest: u64,
@@ -34,6 +48,11 @@ pub struct Backoff {
 }
 
 impl Backoff {
+    /// Returns the value for an action whose first attempt begins under these conditions.
+    pub fn new(conditions: Conditions) -> Backoff {
+        Backoff { conditions, ..Backoff::default() }
+    }
+
     /// Returns true if an attempt may begin. A change of the conditions ends the current delay, but
     /// does not shorten the next one.
     pub fn is_due(&mut self, now: Millis, conditions: Conditions) -> bool {
@@ -45,21 +64,34 @@ impl Backoff {
 
     /// Returns true if the last attempt has failed.
     pub fn has_failed(&self) -> bool {
-        self.delay_ms > 0
+        self.failures > 0
+    }
+
+    /// Returns the end of the current delay.
+    pub fn due_at(&self) -> Millis {
+        self.due_at
     }
 
     /// Records an attempt that failed at `now`. `reached` measures how far it got, or is 0. The
     /// delays start again if the attempt got further than every earlier one.
     pub fn record_failure(&mut self, now: Millis, limits: Limits, reached: u64) {
         if reached > self.furthest {
-            (self.furthest, self.delay_ms) = (reached, 0);
+            (self.furthest, self.failures) = (reached, 0);
         }
-        self.delay_ms = self.delay_ms.saturating_mul(2).max(limits.first_ms).min(limits.longest_ms);
-        self.due_at = now.saturating_add(self.delay_ms);
+        self.due_at = now.saturating_add(limits.delay_ms(self.failures));
+        self.failures = self.failures.saturating_add(1);
     }
 
     pub fn record_success(&mut self) {
-        *self = Backoff { conditions: self.conditions, ..Backoff::default() };
+        *self = Backoff::new(self.conditions);
+    }
+
+    /// Records the result of an attempt that has no measure of progress.
+    pub fn record<T, E>(&mut self, now: Millis, limits: Limits, result: &Result<T, E>) {
+        match result {
+            Ok(_) => self.record_success(),
+            Err(_) => self.record_failure(now, limits, 0),
+        }
     }
 }
 
@@ -67,7 +99,7 @@ impl Backoff {
 mod tests {
     use super::*;
 
-    const LIMITS: Limits = Limits { first_ms: 10_000, longest_ms: LONGEST_DELAY_MS };
+    const LIMITS: Limits = Limits::up_to_a_minute(10_000);
 
     /// Records a failure at time 0, and returns the following delay in seconds.
     fn delay_after(backoff: &mut Backoff, reached: u64) -> Option<u64> {
@@ -82,6 +114,7 @@ mod tests {
         let delays = [5, 5, 3, 5, 0, 6, 6].map(|reached| delay_after(&mut backoff, reached));
         assert_eq!(delays, [10, 20, 40, 60, 60, 10, 20].map(Some));
         assert!(backoff.has_failed());
+        assert_eq!(LIMITS.delay_ms(u32::MAX), LONGEST_DELAY_MS);
         backoff.record_success();
         assert!(!backoff.has_failed() && backoff.is_due(0, Conditions::default()));
         assert_eq!(delay_after(&mut backoff, 0), Some(10));

@@ -37,7 +37,7 @@ use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{
     ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
 };
-use surus_pure::node::running_flows::start_budget;
+use surus_pure::node::running_flows::{Surroundings, retry_schedule, start_budget};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report, StopMode, WorkUnit};
 use surus_pure::postgres::state::PgState;
@@ -46,8 +46,6 @@ use surus_pure::view::{MachineView, Recorded, TransitionView};
 
 /// Transitions kept in memory for `GET /dump` and the web view.
 const TRANSITIONS_MAX: usize = 50;
-/// The backoff that remains after a reload, in ms. The flow receives the new situation meanwhile.
-const RELOAD_DELAY_MS: u64 = 500;
 
 /// The complete situation, sent in every HA loop iteration whether or not it has changed.
 #[derive(Message, Clone)]
@@ -82,8 +80,6 @@ pub struct FlowActor {
     last_failure: Option<String>,
     /// The configuration file at the time of the last situation.
     config: Arc<Config>,
-    /// The index of the delay that was started last.
-    delay: usize,
 }
 
 impl FlowActor {
@@ -137,7 +133,6 @@ impl FlowActor {
         let number = random_id();
         let mut actor = FlowActor {
             config: context.config(),
-            delay: 0,
             frame,
             first,
             context,
@@ -202,7 +197,7 @@ impl FlowActor {
     ) {
         let context = self.context.clone();
         let mut ledger = Ledger { context: &context, written: Vec::new() };
-        let moved = match input(&mut self.frame, &mut ledger) {
+        let mut moved = match input(&mut self.frame, &mut ledger) {
             Ok(Some(moved)) => moved,
             Ok(None) => return,
             Err(error) => exit_on_write_error(&error),
@@ -211,7 +206,8 @@ impl FlowActor {
         start_budget(&mut context.flows.borrow_mut()).observe(&self.frame);
         let failure = self.frame.failure();
         self.last_failure = failure.clone().or(self.last_failure.take());
-        self.log_failure(&moved, failure.is_some());
+        let directives = self.scheduled(std::mem::take(&mut moved.orders));
+        self.log_failure(&moved, &directives, failure.is_some());
         for (entry, recorded) in ledger.written {
             self.record_transition(entry, recorded, failure.as_deref().unwrap_or_default());
         }
@@ -220,22 +216,22 @@ impl FlowActor {
             // The child flows of a restore depend on its state.
             self.publish();
         }
-        self.execute(moved.orders, ctx);
+        self.execute(directives, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();
     }
 
     /// Logs the failure that this transition handles. A flow that has failed as a whole passes its
     /// failure to its parent instead.
-    fn log_failure(&self, moved: &Moved, has_failed: bool) {
+    fn log_failure(&self, moved: &Moved, directives: &[Directive], has_failed: bool) {
         let machine = self.frame.machine();
         let is_step = has_failed || moved.from != moved.to;
         let Some(failure) = self.last_failure.as_deref() else { return };
         if machine.has_failed() || !is_step {
             return;
         }
-        let delay_ms = moved.orders.iter().find_map(|order| match order {
-            Order::Wake { after, .. } => Some(*after),
+        let delay_ms = directives.iter().find_map(|directive| match directive {
+            Directive::Wake { after, .. } => Some(*after),
             _ => None,
         });
         let (flow, from, to, delay_ms) =
@@ -255,8 +251,23 @@ impl FlowActor {
         self.take(ctx, |frame, journal| frame.answer(answer, journal));
     }
 
-    fn execute(&mut self, orders: Vec<Order>, ctx: &mut Context<Self>) {
-        for directive in directives(&mut self.frame, orders) {
+    /// Returns the directives of a step, with the delays that earlier failures call for.
+    fn scheduled(&mut self, orders: Vec<Order>) -> Vec<Directive> {
+        let mut all = directives(&mut self.frame, orders);
+        let flows = &mut self.context.flows.borrow_mut();
+        retry_schedule(flows).apply(self.frame.machine(), &mut all, clock::now());
+        all
+    }
+
+    /// Ends the delay after a failure, if the circumstances have changed.
+    fn shorten_delay(&mut self, ctx: &mut Context<Self>) {
+        let timer = retry_schedule(&mut self.context.flows.borrow_mut())
+            .shortened_delay(self.frame.machine(), clock::now());
+        self.execute(timer.into_iter().collect(), ctx);
+    }
+
+    fn execute(&mut self, directives: Vec<Directive>, ctx: &mut Context<Self>) {
+        for directive in directives {
             match directive {
                 Directive::Cancel => self.cancel(ctx),
                 Directive::RunFlow { visit, input, child_of } => {
@@ -292,9 +303,6 @@ impl FlowActor {
         let problem = Problem::from("the configuration file has changed");
         self.cancel(ctx);
         match found {
-            Correction::Retry => {
-                self.wake((visit, self.delay), (RELOAD_DELAY_MS, RELOAD_DELAY_MS), ctx)
-            }
             Correction::Interrupt => {
                 let stop = Operation::StopPostgres { mode: StopMode::Immediate };
                 let stopping = operations::execute(self.context.clone(), stop).into_actor(self);
@@ -332,7 +340,7 @@ impl FlowActor {
         (limit, after): (u64, u64),
         ctx: &mut Context<Self>,
     ) {
-        (self.view.until, self.delay) = (Some(clock::now() + after), delay);
+        self.view.until = Some(clock::now() + after);
         let wake =
             ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
                 match postponement(actor.frame.machine(), (delay, limit), progress::idle_ms()) {
@@ -367,6 +375,22 @@ impl FlowActor {
         let recorded = machine.problem().or(creation).filter(|problem| !problem.is_empty());
         recorded.or(self.last_failure.as_deref())
     }
+}
+
+fn inform_retry_schedule(context: &NodeContext, situation: &Situation) {
+    let (view, dynamic, seen) = (context.view(), context.dynamic(), context.seen.borrow());
+    let holder = view.cluster.lease.as_ref().map(|lease| lease.holder);
+    let surroundings = Surroundings {
+        now: clock::now(),
+        name: &view.own_name,
+        reloads: seen.reloads,
+        cluster: &view.cluster,
+        dynamic: &dynamic,
+        leader: holder.and_then(|id| context.reports(&view).get(id)),
+    };
+    let flows = &mut context.flows.borrow_mut();
+    retry_schedule(flows).observe(situation, surroundings);
+    retry_schedule(flows).observe_poll(seen.server.sql.as_ref());
 }
 
 fn sections(config: &Config) -> Option<Sections<'_>> {
@@ -411,7 +435,8 @@ impl Actor for FlowActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         let orders = std::mem::take(&mut self.first);
-        self.execute(orders, ctx);
+        let directives = self.scheduled(orders);
+        self.execute(directives, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();
     }
@@ -431,12 +456,14 @@ impl Handler<SituationChanged> for FlowActor {
     type Result = ();
     fn handle(&mut self, SituationChanged(situation): SituationChanged, ctx: &mut Self::Context) {
         if self.frame.is_root() {
+            inform_retry_schedule(&self.context, &situation);
             let cue = self.context.cue(&situation);
             self.take(ctx, |frame, journal| frame.cue(&cue, journal));
         }
         let what = Occurrence::Situation(&situation);
         self.take(ctx, |frame, journal| frame.occurred(what, journal));
         self.apply_correction(ctx);
+        self.shorten_delay(ctx);
         if let Some(child) = &self.child {
             child.do_send(SituationChanged(situation));
         }

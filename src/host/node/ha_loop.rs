@@ -34,6 +34,7 @@ use rollout::RolloutFlow;
 use scheduled_restart::{restart_due_in_ms, run_scheduled_restart};
 use surus_pure::config::Dynamic;
 use surus_pure::node::lease_in_pause::Leadership;
+use surus_pure::node::running_flows::retry_schedule;
 use surus_pure::view::View;
 
 pub use inputs::situation;
@@ -117,11 +118,13 @@ fn config_version(view: &View) -> Option<u64> {
 }
 
 /// Returns the milliseconds (at least 1) until the next HA loop iteration: the earliest of
-/// housekeeping, the lease deadline, the expiry of a report and a scheduled restart.
+/// housekeeping, the lease deadline, the expiry of a report, a retry and a scheduled restart.
 fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
     let now = clock::now();
     let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
     let housekeeping_at = expiry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
+    let retry = retry_schedule(&mut context.flows.borrow_mut()).sync.due_at(now);
+    let housekeeping_at = retry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
     let deadline = context.view().lease.deadline.filter(|at| *at > now);
     let next = deadline.map_or(housekeeping_at, |at| at.min(housekeeping_at)).saturating_sub(now);
     restart_due_in_ms(context).map_or(next, |due| due.min(next)).max(1)

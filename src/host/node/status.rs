@@ -182,6 +182,9 @@ impl NodeContext {
             version: env!("CARGO_PKG_VERSION").to_string(),
         };
         fill_additions(&mut facts, &seen);
+        if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
+            FactAdditions::of_mut(&mut facts).reloads = Some(seen.reloads);
+        }
         add_failure(&mut facts, &mut seen, self.view().cluster.system_identifier());
         add_contradictions(&mut facts, &seen, &self.view().cluster);
         facts

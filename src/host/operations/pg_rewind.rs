@@ -2,6 +2,7 @@
 //!
 //! This module only classifies an attempt's error. [`surus_pure::cluster::rewind`] decides between
 //! another attempt, for which the report remains `Diverged`, and a new copy.
+use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use crate::postgres::datadir::size::bytes_in;
 use crate::postgres::process::command::Program;
 use crate::postgres::provision::basebackup::Remote;
 use crate::progress::TRANSFER_STANDSTILL;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::cluster::rewind::{Attempt, Setback, Verdict, is_source_lost};
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
@@ -35,10 +37,9 @@ use surus_pure::problem::{Problem, problem};
 
 /// Timeout for one run of restore_command.
 const RESTORE_MAX: Duration = Duration::from_secs(120);
-/// Backoff after the second consecutive postponed attempt. It doubles with each further attempt.
-const BACKOFF_MIN: Duration = Duration::from_secs(2);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
-/// Interval between checks during the backoff.
+/// The delays between attempts on a crashed standby. The flow schedules all other attempts.
+const DELAYS: Limits = Limits::up_to_a_minute(5_000);
+/// Interval between checks during such a delay.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs pg_rewind. Precondition: PostgreSQL is stopped. Pending WAL is archived first.
@@ -47,20 +48,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// # Errors
 /// Returns an error if the member needs a new copy.
 pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
-    let leader = context.view().cluster.leader().map(str::to_owned);
-    let result = match Box::pin(try_rewind(context, source)).await {
-        Ok(()) => Ok(Report::Done),
-        Err(setback) => match decide(context, setback).await {
-            Verdict::Copy(problem) => Err(problem),
-            Verdict::Retry(problem) => {
-                back_off(context, leader.as_deref()).await;
-                let because = format!("the rewind is postponed: {problem}");
-                return Ok(Report::Diverged { yes: true, because });
-            }
-        },
-    };
-    context.seen.borrow_mut().rewind_pause = Duration::ZERO;
-    result
+    let Err(setback) = Box::pin(try_rewind(context, source)).await else { return Ok(Report::Done) };
+    match decide(context, setback).await {
+        Verdict::Copy(problem) => Err(problem),
+        Verdict::Retry(problem) => {
+            let because = format!("the rewind is postponed: {problem}");
+            Ok(Report::Diverged { yes: true, because })
+        }
+    }
 }
 
 async fn decide(context: &NodeContext, setback: Setback) -> Verdict {
@@ -76,24 +71,19 @@ async fn decide(context: &NodeContext, setback: Setback) -> Verdict {
     context.seen.borrow_mut().rewind_retries.decide(setback, attempt)
 }
 
-/// Waits with exponential backoff, because each attempt burdens both servers. The wait ends early
-/// if the leader changes or is lost, because this node may have the only data that can lead, or if
-/// the operator requests a reinitialize.
-async fn back_off(context: &NodeContext, leader: Option<&str>) {
-    let pause = context.seen.borrow().rewind_pause;
-    context.seen.borrow_mut().rewind_pause = (2 * pause).clamp(BACKOFF_MIN, BACKOFF_MAX);
-    let is_due = || {
-        let replaces = context.asked.requests.borrow().reinitialize;
-        !replaces && context.view().cluster.leader() == leader
+/// Waits until the next attempt on a crashed standby is due. Returns false if there must be none.
+async fn await_retry(context: &NodeContext, problem: Problem, shared: &Cell<Backoff>) -> bool {
+    let Verdict::Retry(problem) = decide(context, Setback::Failed(problem)).await else {
+        return false;
     };
-    let is_over = async {
-        while is_due() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    };
-    if tokio::time::timeout(pause, is_over).await.is_ok() {
-        context.seen.borrow_mut().rewind_pause = Duration::ZERO;
+    tracing::warn!("the rewind is postponed: {problem}");
+    let mut backoff = shared.get();
+    backoff.record_failure(clock::now(), DELAYS, 0);
+    while !backoff.is_due(clock::now(), context.backoff_conditions()) {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
+    shared.set(backoff);
+    true
 }
 
 async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(), Setback> {
@@ -117,9 +107,8 @@ async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(),
     let is_lost = |has_changed: bool| {
         was_leader && is_source_lost(&source.member, context.view().cluster.leader(), has_changed)
     };
-    let may_retry = |problem: Problem| async move {
-        matches!(decide(context, Setback::Failed(problem)).await, Verdict::Retry(_))
-    };
+    let backoff = Cell::new(Backoff::new(context.backoff_conditions()));
+    let may_retry = |problem| await_retry(context, problem, &backoff);
     if let Err(failure) = server.rewind_with(program, RESTORE_MAX, is_lost, may_retry).await {
         let gone = source::transient_refusal(&own, &source).await;
         let found = server.inspect().await?;
@@ -310,7 +299,6 @@ mod tests {
         assert!(conf.exists(), "pg_rewind fetches WAL with the restore_command in that file");
         let signal = server.data_dir.join("standby.signal");
         assert!(!signal.exists(), "the next start must see that the server was a primary");
-        assert_eq!(node.context.seen.borrow().rewind_pause, BACKOFF_MIN, "the retry is delayed");
     }
 
     /// The disk is full of WAL retained by an unused slot. The node must not stay out of service
@@ -333,42 +321,7 @@ mod tests {
         assert!(!old.exists(), "{ended:?}");
     }
 
-    /// Each attempt reads all WAL that the leader lacks. Without a leader, this node must start its
-    /// own data.
-    #[actix::test]
-    async fn postponed_rewind_backs_off_while_leader_is_unchanged() {
-        let node = FakeNode::new("");
-        node.lease(2);
-        let pause = || node.context.seen.borrow().rewind_pause;
-        node.context.seen.borrow_mut().rewind_pause = BACKOFF_MAX;
-        let mut waits = std::pin::pin!(back_off(&node.context, Some("n2")));
-        let early = tokio::time::timeout(Duration::from_millis(50), waits.as_mut()).await;
-        assert!(early.is_err() && pause() == BACKOFF_MAX);
-        node.update_view(|view| view.cluster.lease = None);
-        waits.await;
-        assert_eq!(pause(), Duration::ZERO, "the next leader is tried immediately");
-
-        node.lease(2);
-        node.context.seen.borrow_mut().rewind_pause = BACKOFF_MAX;
-        node.context.asked.requests.borrow_mut().reinitialize = true;
-        back_off(&node.context, Some("n2")).await;
-        assert_eq!(pause(), Duration::ZERO, "a reinitialize was requested");
-    }
-
-    /// This node may now have the only data that can lead, and must not back off first.
-    #[actix::test]
-    async fn rewind_skips_backoff_when_leader_is_lost() {
-        let node = FakeNode::new("");
-        node.install_programs();
-        node.lease(2);
-        let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
-        let is_lost = async { node.update_view(|view| view.cluster.lease = None) };
-        let (report, ()) = tokio::join!(rewind(&node.context, source), is_lost);
-        assert!(matches!(report, Ok(Report::Diverged { yes: true, .. })), "{report:?}");
-        assert_eq!(node.context.seen.borrow().rewind_pause, Duration::ZERO);
-    }
-
-    /// The rewind is retried every few seconds, and each checkpoint slows the leader down.
+    /// The rewind is retried, and each checkpoint slows the leader down.
     #[actix::test]
     async fn source_without_free_connections_gets_no_checkpoint() {
         let node = FakeNode::new("");
@@ -428,15 +381,9 @@ mod tests {
             let (listener, to) = listening().await;
             actix::spawn(refuse(listener, gone.clone(), received.clone()));
             let source = Source { member: "n2".into(), host: to.host, port: to.port, slot: None };
-            node.context.seen.borrow_mut().rewind_pause = Duration::from_millis(1);
             let report = rewind(&node.context, source).await;
             assert!(gone.exists(), "pg_rewind was tried: {report:?}");
             assert_eq!(report.is_ok(), is_intact, "{report:?}");
-            let pauses = !node.context.seen.borrow().rewind_pause.is_zero();
-            assert_eq!(
-                pauses, is_intact,
-                "the backoff grows only for consecutive postponed attempts"
-            );
             // Otherwise the source's control file may still contain the old timeline, and pg_rewind
             // finds nothing to do.
             assert!(received.borrow().contains("Surus checkpoint"));

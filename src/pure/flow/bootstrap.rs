@@ -18,7 +18,7 @@ include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 const SECOND_MS: Millis = 1000;
 /// The delay used when no timeout is configured, because a chart's delays must be numbers.
 const NO_LIMIT_MS: Millis = 365 * 24 * 3_600_000;
-/// The time between attempts to bring a restored cluster into service, in ms.
+/// The first delay between attempts to bring a restored cluster into service, in ms.
 pub const RETRY_MS: Millis = 10 * SECOND_MS;
 pub const INITDB: &str = "initdb";
 

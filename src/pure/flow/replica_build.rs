@@ -8,6 +8,7 @@
 //! given. Once the directory has been emptied, only this node's incomplete copies may be removed.
 use serde::{Deserialize, Serialize};
 
+use crate::backoff::Limits;
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::machine::any::Occurrence;
@@ -36,9 +37,8 @@ include!(concat!(env!("OUT_DIR"), "/replica_build.rs"));
 pub const BASEBACKUP: &str = "basebackup";
 
 const HOUR_MS: Millis = 3_600_000;
-/// The backoff after the first failed round or start. It doubles with each further failure.
-const RETRY_MS_MIN: Millis = 5_000;
-const RETRY_MS_MAX: Millis = 60_000;
+/// The delays after a failed round or start.
+const DELAYS: Limits = Limits::up_to_a_minute(5_000);
 
 /// The knowledge of the replica build flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -190,7 +190,7 @@ impl ReplicaBuild {
     /// Returns the backoff, which doubles with each previous failure. It has a jitter of ±25%,
     /// seeded from the node name and the failure count.
     fn retry_ms(&self, failures: u32) -> Millis {
-        let base = (RETRY_MS_MIN << failures.min(10)).min(RETRY_MS_MAX);
+        let base = DELAYS.delay_ms(failures);
         let seed = format!("{} {failures}", self.node);
         base - base / 4 + random::from_text(&seed) % (base / 2)
     }

@@ -1,5 +1,6 @@
 //! Keeps the current state and data of each running flow as typed values, so that no component has
 //! to parse them from the output shown to operators.
+mod retries;
 mod unused_lease;
 
 use crate::cluster::stop::Occasion;
@@ -16,6 +17,7 @@ use crate::machine::stack::StartBudget;
 use crate::machine::{Flow, Machine, State};
 use crate::node::cutover_role::acts_as;
 use crate::operation::Source;
+pub use retries::{RetrySchedule, Surroundings};
 pub use unused_lease::UnusedLease;
 
 /// The state and knowledge of one running flow.
@@ -34,6 +36,7 @@ pub struct Flows {
     cutover: Known<Cutover>,
     switchover: Known<Switchover>,
     start_budget: StartBudget,
+    retries: RetrySchedule,
     unused_lease: UnusedLease,
 }
 
@@ -45,6 +48,11 @@ pub fn lease_use(flows: &Flows) -> &UnusedLease {
 /// Returns the start timeout that consecutive flows share.
 pub fn start_budget(flows: &mut Flows) -> &mut StartBudget {
     &mut flows.start_budget
+}
+
+/// Returns the schedule of the attempts after a failure, which all flows share.
+pub fn retry_schedule(flows: &mut Flows) -> &mut RetrySchedule {
+    &mut flows.retries
 }
 
 /// Returns the purpose of a fast shutdown that begins now, and the candidate of a switchover.

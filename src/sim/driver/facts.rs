@@ -66,6 +66,9 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
     }
     if let Some(daemon) = &host.daemon {
         daemon.preparation.describe(&mut facts, host.local(ctx));
+        if daemon.reloads > 0 && daemon.core.cluster().system_identifier().is_none() {
+            FactAdditions::of_mut(&mut facts).reloads = Some(daemon.reloads);
+        }
     }
     if let Some(timeline) = host.daemon.as_ref().and_then(|daemon| daemon.archived_histories) {
         FactAdditions::of_mut(&mut facts).archived_histories = Some(timeline);

@@ -31,6 +31,7 @@ use surus_pure::machine::stack::{
     ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
 };
 use surus_pure::node::requests;
+use surus_pure::node::running_flows::Surroundings;
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Report, WorkUnit};
 use surus_pure::problem::Problem;
@@ -107,6 +108,7 @@ impl FlowDriver<'_> {
     pub fn notify(&mut self) -> bool {
         if let Some(daemon) = &mut self.host.daemon {
             daemon.notify_is_due = false;
+            daemon.retries.observe_poll(daemon.published.as_ref().and_then(|it| it.sql.as_ref()));
         }
         cutover::do_duties(self.host);
         cutover::delete_leftovers(self.host, self.checks);
@@ -122,6 +124,7 @@ impl FlowDriver<'_> {
         }
         let Some(built) = situation::build(self.host, self.ctx, &basis) else { return true };
         let situation = built.situation;
+        self.inform_retry_schedule(&situation);
         let rest = self.host.daemon.as_ref().and_then(|daemon| daemon.idle_situation());
         let is_new = rest.is_none_or(|rest| rest.situation != situation);
         if self.notify_cutover(&situation) || is_new {
@@ -137,6 +140,29 @@ impl FlowDriver<'_> {
             daemon.rested_in = (!built.is_provisional).then_some(idle);
         }
         true
+    }
+
+    /// Ends the delay after a failure, if the circumstances have changed.
+    fn inform_retry_schedule(&mut self, situation: &Situation) {
+        let now = self.host.local(self.ctx);
+        let Some(daemon) = &mut self.host.daemon else { return };
+        let (core, cluster) = (&daemon.core, daemon.core.cluster());
+        let surroundings = Surroundings {
+            now,
+            name: &self.host.name,
+            reloads: daemon.reloads,
+            cluster,
+            dynamic: situation::dynamic(core, self.ctx),
+            leader: cluster.lease.as_ref().and_then(|lease| core.reports(now).get(lease.holder)),
+        };
+        daemon.retries.observe(situation, surroundings);
+        let Some(flow) = daemon.flows.last() else { return };
+        let (serial, machine) = (flow.serial, flow.frame.machine());
+        if let Some(Directive::Wake { visit, delay, after }) =
+            daemon.retries.shortened_delay(machine, now)
+        {
+            self.schedule_wake((serial, visit, delay), after);
+        }
     }
 
     /// Notifies every flow: the parent first, and then whichever child it has afterwards.
@@ -264,8 +290,7 @@ impl FlowDriver<'_> {
         {
             daemon.unused_lease.observe(daemon.flows[level].frame.machine());
         }
-        let Some(flow) = self.host.flow(serial) else { return };
-        for directive in directives(&mut flow.frame, orders) {
+        for directive in self.scheduled(serial, orders) {
             if self.host.flow(serial).is_none() {
                 return;
             }
@@ -301,6 +326,17 @@ impl FlowDriver<'_> {
                 Directive::End(result) => self.end(serial, result),
             }
         }
+    }
+
+    /// Returns the directives of a step, with the delays that earlier failures call for.
+    fn scheduled(&mut self, serial: u64, orders: Vec<Order>) -> Vec<Directive> {
+        let now = self.host.local(self.ctx);
+        let Some(daemon) = &mut self.host.daemon else { return Vec::new() };
+        let mut flows = daemon.flows.iter_mut().chain(&mut daemon.rollout);
+        let Some(flow) = flows.find(|flow| flow.serial == serial) else { return Vec::new() };
+        let mut all = directives(&mut flow.frame, orders);
+        daemon.retries.apply(flow.frame.machine(), &mut all, now);
+        all
     }
 
     fn schedule_wake(&mut self, (serial, visit, delay): (u64, u64, usize), after: u64) {

@@ -115,6 +115,7 @@ fn run_builder(host: &mut Host, ctx: &Context, basis: &Basis) -> Option<Built> {
         is_bootstrapping: state.map(status::phase) == Some(Phase::Initialising),
         // Simulated data has no configuration files, so nothing can prevent its adoption.
         has_adoption_obstacle: false,
+        delayed_sync_step: daemon.retries.sync.delayed_step(readings.now),
         polls,
         stop: Some(StopInputs {
             preparation: &mut daemon.preparation,

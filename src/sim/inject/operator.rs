@@ -88,6 +88,17 @@ pub fn tag(world: &mut World, at: usize, tag: Tag) {
     if let Some(daemon) = &mut host.daemon {
         daemon.core.set_member(host.member.clone());
     }
+    reload(world, at);
+}
+
+/// Reloads the node's configuration file.
+pub fn reload(world: &mut World, at: usize) {
+    let host = &mut world.hosts[at];
+    if let Some(daemon) = &mut host.daemon {
+        daemon.reloads += 1;
+        daemon.rested_in = None;
+    }
+    host.notify_soon(&mut world.ctx);
 }
 
 pub fn pause(world: &mut World) {

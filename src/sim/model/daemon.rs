@@ -28,7 +28,7 @@ use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::requests::preparation::StopPreparation;
-use surus_pure::node::running_flows::UnusedLease;
+use surus_pure::node::running_flows::{RetrySchedule, UnusedLease};
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::slots::release::Shortage;
@@ -185,6 +185,9 @@ pub struct Daemon {
     pub(crate) other_rounds_of_poll: BTreeSet<u64>,
     pub(crate) confirmations: Confirmations,
     pub(crate) start_budget: StartBudget,
+    pub(crate) retries: RetrySchedule,
+    /// The number of reloads of the configuration file.
+    pub(crate) reloads: u64,
     pub(crate) situations: SituationBuilder,
     pub(crate) saver: Saver,
     /// The real time in ms of the last report of a leader that accepted writes, or 0.
@@ -245,6 +248,8 @@ impl Daemon {
             other_rounds_of_poll: BTreeSet::new(),
             confirmations: Confirmations::default(),
             start_budget: StartBudget::default(),
+            retries: RetrySchedule::default(),
+            reloads: 0,
             situations: SituationBuilder::default(),
             saver: Saver::default(),
             leader_heard_at: 0,

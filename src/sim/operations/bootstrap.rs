@@ -8,7 +8,7 @@ use crate::model::host::Host;
 use crate::plan::long_steps::Kind;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::Wal;
-use surus_pure::flow::bootstrap::{INITDB, RETRY_MS};
+use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::Report;
 
 /// The base of the system identifiers of created clusters; the first identifier is one higher.
@@ -55,9 +55,14 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
     replica::verify_copy(host, ctx)
 }
 
-pub fn await_repair(host: &Host, work: &Work) -> Progress {
+pub fn await_repair(host: &mut Host, work: &Work, ctx: &Context) -> Progress {
+    let now = host.local(ctx);
+    if work.polls == 1
+        && let Some(daemon) = &mut host.daemon
+    {
+        return Again(daemon.retries.restore_delay_ms(now));
+    }
     match host.postgres.cluster() {
-        _ if work.polls == 1 => Again(RETRY_MS),
         Some(_) => Done(Report::Done),
         None => Progress::failed("the restored data was removed from the data directory"),
     }

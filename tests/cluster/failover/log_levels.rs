@@ -156,7 +156,7 @@ fn failed_start_is_one_error_that_begins_with_its_cause() {
         let dump = replica.dump().unwrap_or_default().to_string();
         dump.matches(r#""from":"waiting_to_retry","to":"inspecting","cause""#).count()
     };
-    wait_until("several attempts", 60, || attempts() >= 6);
+    wait_until("several attempts", 60, || attempts() >= 3);
     let errors = log.starting_with("ERROR");
     let [error] = errors.as_slice() else { panic!("{errors:#?}") };
     let cause = r#"ERROR: could not start PostgreSQL: FATAL:  could not access file"#;

@@ -278,7 +278,7 @@ fn advance(id: RaftId, attempt: &Attempt, daemon: &mut Daemon, log: &mut Log, ra
     let is_standby = attempt.remote.is_some();
     if random.fault(6) {
         let new = section(is_standby != random.chance(30), "b");
-        daemon.reload([&section(is_standby, "a"), &new], random);
+        daemon.reload([&section(is_standby, "a"), &new]);
     }
     if is_standby {
         let lease = LeaseStatus::Mine { epoch: attempt.epoch, creates: true };

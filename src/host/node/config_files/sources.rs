@@ -119,6 +119,7 @@ impl Inputs<'_> {
             bypasses_archive: found.bypasses_archive || limits.without_archive,
             awaits_first_promotion: view.cluster.awaits_first_promotion(&view.own_name, timeline),
             last_timeline: limits.last_timeline,
+            retries_slowly: found.retries_slowly,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Logs what the flows do and why they fail, in the operator's terms.
 //!
 //! A failure is logged by the flow that handles it, because only that flow knows what happens next.
-//! Flows retry every few seconds, possibly for hours, so a repeated line is logged once a minute.
+//! Flows may retry every few seconds for hours, so a repeated line is logged once a minute.
 use std::time::Instant;
 
 use tracing::Level;

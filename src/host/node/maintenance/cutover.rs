@@ -4,6 +4,7 @@ pub(crate) mod follow_up;
 use std::rc::Rc;
 use std::time::Duration;
 
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
 use surus_pure::cluster::progress::{self, Measure};
 use surus_pure::cluster::state::log_entry::LogEntry;
@@ -15,6 +16,7 @@ use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Scope, Task, during};
 use crate::operations::cutover::directories::arrange;
 use crate::operations::propose::propose_entry;
+use crate::os::clock;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::upgrade::{NewCluster, new_suffix};
 use crate::postgres::wal::archive_history::Archiving;
@@ -24,11 +26,16 @@ use crate::progress::RunningStep;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The permitted standstill of the archiver. If it is stuck, the restore reports what recovery lacks.
 const ARCHIVE_STANDSTILL: Duration = Duration::from_secs(60);
+/// The delays after a duty has failed or its result could not be recorded.
+const DELAYS: Limits = Limits::up_to_a_minute(1_000);
 
 #[derive(Default)]
 pub(crate) struct CutoverDuties {
     /// The ID of the last finished operation whose previous data this node has deleted.
     cleaned: u64,
+    backoff: Backoff,
+    /// The version of the record to which `backoff` applies.
+    version: u64,
 }
 
 impl Task for CutoverDuties {
@@ -42,8 +49,16 @@ impl Task for CutoverDuties {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let view = context.view();
         let Some(record) = view.cluster.cutover() else { return Ok(()) };
+        if std::mem::replace(&mut self.version, record.version) != record.version {
+            self.backoff.record_success();
+        }
+        if !self.backoff.is_due(clock::now(), context.backoff_conditions()) {
+            return Ok(());
+        }
         if let Some(goal) = Goal::after(record).filter(|_| self.cleaned != record.id) {
-            arrange(context, (&record.job, record.id), goal).await?;
+            let arranged = arrange(context, (&record.job, record.id), goal).await;
+            self.backoff.record(clock::now(), DELAYS, &arranged);
+            arranged?;
             self.cleaned = record.id;
         }
         let failed = |problem: Problem| Step::Failed { problem: problem.into() };
@@ -64,7 +79,8 @@ impl Task for CutoverDuties {
             return Ok(());
         };
         // If the record has changed, the next round acts on the new version.
-        propose_entry(context, LogEntry::Cutover(change)).await.ok();
+        let recorded = propose_entry(context, LogEntry::Cutover(change)).await;
+        self.backoff.record(clock::now(), DELAYS, &recorded);
         Ok(())
     }
 }

@@ -15,6 +15,7 @@ use crate::node::NodeContext;
 use crate::os::clock;
 use crate::postgres::client::session::identifier;
 use console::Console;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::pooler::driver::{Driver, Step};
 use surus_pure::cluster::pooler::{Health, PoolerFacts, pgbouncer};
@@ -23,10 +24,13 @@ use surus_pure::problem::Problem;
 
 /// The interval between checks and retries during a hold.
 const BUSY_MS: Millis = 100;
-/// The interval between retries of other failed steps.
+/// The delay after a change, and after the first failure of a step.
 const RETRY_MS: Millis = 1_000;
 /// The interval between inspections for `doctor`.
 const INSPECT_MS: Millis = 5_000;
+/// The delays while the pooler keeps failing. Its clients may be waiting for the leader's address,
+/// so it is never contacted less often than a healthy pooler.
+const DELAYS: Limits = Limits { first_ms: RETRY_MS, longest_ms: INSPECT_MS };
 /// How long an exiting daemon keeps a hold, so that its pooler can follow the next leader.
 const LINGER_MS: Millis = 5_000;
 
@@ -80,6 +84,7 @@ struct State {
     login_timeout: Duration,
     /// The time of the next round, unless the hold or the leader changes earlier.
     due_at: Millis,
+    backoff: Backoff,
     health: Health,
     /// The problem that the last inspection found, which a successful step does not remove.
     inspected_problem: Option<String>,
@@ -113,13 +118,18 @@ impl Task {
         if result.is_ok() && !has_changed && !is_last {
             result = self.check(&settings).await;
         }
+        let now = clock::now();
+        self.state.backoff.record(now, DELAYS, &result);
         let wait_ms = match &result {
             _ if self.driver.is_holding() => BUSY_MS,
             Ok(()) if self.driver.has_paused() => BUSY_MS,
             Ok(()) if !has_changed => INSPECT_MS,
+            Err(_) if !has_changed && !self.driver.has_paused() => {
+                self.state.backoff.due_at() - now
+            }
             _ => RETRY_MS,
         };
-        self.state.due_at = clock::now() + wait_ms;
+        self.state.due_at = now + wait_ms;
         if let Err(problem) = &result {
             self.state.console = None;
             self.driver.forget();

@@ -20,6 +20,7 @@ use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::replication::logical_slots::SlotSessions;
 use crate::state_files::LOGICAL_SLOTS;
 use promotion::evaluate_slots;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
@@ -37,6 +38,8 @@ pub use surus_pure::cluster::slots::logical::wanted;
 
 /// SQLSTATEs for a slot copy that cannot be advanced: its WAL is gone, or its state is unusable.
 const UNUSABLE_SQLSTATES: [&str; 2] = ["58P01", "55000"];
+/// The delays after a slot could not be created, copied or advanced.
+const DELAYS: Limits = Limits::up_to_a_minute(1_000);
 
 /// Held while a thread writes the slot record. The thread of a dropped round keeps running, and must
 /// not replace a newer record.
@@ -161,14 +164,16 @@ impl LogicalSlots {
         let (mut advances, mut outcome) = (advances.into_iter(), Ok(()));
         let mut sessions = SlotSessions::default();
         for (name, database, to) in advances.by_ref() {
-            let advanced = server.advance_in_sessions(&mut sessions, &name, &database, to).await;
-            let advanced = match advanced {
-                Err(problem) if is_unusable_error(&problem) => {
-                    tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
-                    drop_copy(context, &server, &name).await
+            let advance = async {
+                match server.advance_in_sessions(&mut sessions, &name, &database, to).await {
+                    Err(problem) if is_unusable_error(&problem) => {
+                        tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
+                        drop_copy(context, &server, &name).await
+                    }
+                    advanced => advanced,
                 }
-                advanced => advanced,
             };
+            let advanced = with_backoff(context, "advance", &name, advance).await;
             // A copy that cannot be advanced must not block the remaining copies.
             outcome = outcome
                 .and(advanced.context(format_args!(
@@ -181,6 +186,32 @@ impl LogicalSlots {
         self.resume_at = advances.next().map(|(name, ..)| name);
         outcome
     }
+}
+
+/// Runs one `step` for one slot. During the delay after a failure, returns that failure instead, so
+/// that the other slots are maintained as often as before.
+async fn with_backoff<T>(
+    context: &NodeContext,
+    step: &'static str,
+    name: &str,
+    work: impl Future<Output = Result<T, Problem>>,
+) -> Result<T, Problem> {
+    let (key, conditions) = ((step, name.to_owned()), context.backoff_conditions());
+    let mut backoff = Backoff::new(conditions);
+    if let Some((earlier, problem)) = context.seen.borrow().upkeep.logical.failures.get(&key) {
+        backoff = *earlier;
+        if !backoff.is_due(clock::now(), conditions) {
+            return Err(problem.clone());
+        }
+    }
+    let result = Box::pin(work).await;
+    backoff.record(clock::now(), DELAYS, &result);
+    let failures = &mut context.seen.borrow_mut().upkeep.logical.failures;
+    match &result {
+        Ok(_) => failures.remove(&key),
+        Err(problem) => failures.insert(key, (backoff, problem.clone())),
+    };
+    result
 }
 
 fn unusable_slots(context: &NodeContext) -> Vec<String> {
@@ -222,7 +253,9 @@ async fn lead(
     // A slot that cannot be created must not block the remaining slots.
     let mut refused = Vec::new();
     for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
-        match server.create_logical_slot(name, decoding).await {
+        match with_backoff(context, "create", name, server.create_logical_slot(name, decoding))
+            .await
+        {
             Ok(()) => {
                 match known.is_ready(name) {
                     true => tracing::warn!(
@@ -269,7 +302,7 @@ async fn follow(
     for (name, decoding, step) in steps {
         match step {
             Step::Copy => {
-                if stage(context, server, name).await? {
+                if with_backoff(context, "copy", name, stage(context, server, name)).await? {
                     staged.push(name);
                 }
             }

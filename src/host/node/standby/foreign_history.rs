@@ -13,6 +13,7 @@ use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::recovery::timelines::name;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -30,6 +31,8 @@ const URGENT_START_TIMEOUT: Duration = Duration::from_secs(2);
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval between checks of the archive while neither the server nor the timeline changes.
 const CHECK_INTERVAL_MS: Millis = 30_000;
+/// The delays while a standby waits for the history of the leader's timeline.
+const HISTORY_DELAYS: Limits = Limits { first_ms: 500, longest_ms: CHECK_INTERVAL_MS };
 const ARCHIVE: &str = "the WAL archive";
 const SETTINGS_QUERY: &str = "SELECT pg_catalog.current_setting('recovery_target_timeline'), \
     pg_catalog.current_setting('restore_command')";
@@ -148,6 +151,7 @@ pub(crate) struct TimelineCheck {
     /// The server's start time and the cluster's timeline at the last check.
     checked: Option<(String, u32)>,
     due_at: Millis,
+    history_backoff: Backoff,
 }
 
 impl Check for TimelineCheck {
@@ -167,12 +171,16 @@ impl Check for TimelineCheck {
             tracing::debug!(%problem, "could not check the timeline history files");
             None
         });
+        if self.checked != current {
+            self.history_backoff.record_success();
+        }
         (self.checked, self.due_at) = (current, clock::now() + CHECK_INTERVAL_MS);
         let Some((running, target)) = result.filter(|_| sql.in_recovery) else { return Ok(()) };
         let repair = repair::report(context, Symptom::TargetTimeline { running, target: &target });
         // The history of the leader's new timeline is about to arrive.
         if repair.is_none() && running.is_some() && target.timeline < timeline {
-            self.due_at = 0;
+            self.history_backoff.record_failure(clock::now(), HISTORY_DELAYS, 0);
+            self.due_at = self.history_backoff.due_at();
         }
         Ok(())
     }

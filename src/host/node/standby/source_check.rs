@@ -71,7 +71,7 @@ impl Check for SourceCheck {
         let Some(((_, counterpart), position)) = subject.zip(replay_position(context)) else {
             return Ok(());
         };
-        if !self.checks.observe(clock::now(), position) {
+        if !self.checks.observe(clock::now(), position, context.backoff_conditions()) {
             return Ok(());
         }
         let checked = match counterpart {

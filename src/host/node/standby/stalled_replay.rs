@@ -10,6 +10,7 @@ use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::contradiction::{Ahead, Stage, Stuck};
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -27,6 +28,8 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Duration of a stall after which the upstream is queried, and the interval between the queries.
 const DIAGNOSIS_INTERVAL_MS: Millis = 10_000;
+/// The delays between observations of a standby in service whose stall has been diagnosed.
+const DELAYS: Limits = Limits::up_to_a_minute(2_000);
 /// Queries the replay LSN, and whether the startup process is waiting for WAL.
 const REPLAY_QUERY: &str = "SELECT pg_catalog.pg_last_wal_replay_lsn(), \
     wait_event IN ('RecoveryRetrieveRetryInterval', 'RecoveryWalStream') \
@@ -148,6 +151,7 @@ async fn diagnose(
 pub(crate) struct RemovedWalCheck {
     upstream: Option<Source>,
     watch: ReplayWatch,
+    backoff: Backoff,
 }
 
 impl Check for RemovedWalCheck {
@@ -160,13 +164,21 @@ impl Check for RemovedWalCheck {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let upstream = upstream_while_stalled(context);
         if upstream != self.upstream {
-            *self = RemovedWalCheck { upstream, watch: ReplayWatch::default() };
+            *self = RemovedWalCheck { upstream, ..RemovedWalCheck::default() };
+        }
+        if !self.backoff.is_due(clock::now(), context.backoff_conditions()) {
+            return Ok(());
         }
         let mut finding = None;
-        if let Some(source) = &self.upstream
-            && let Some((Obstacle::Removed(segment), _)) = self.watch.poll(context, source).await
-        {
-            finding = Some(wal_removed(&context.config(), &source.member, &segment));
+        if let Some(source) = &self.upstream {
+            let diagnosis = self.watch.poll(context, source).await;
+            match diagnosis {
+                Some(_) => self.backoff.record_failure(clock::now(), DELAYS, 0),
+                None => self.backoff.record_success(),
+            }
+            if let Some((Obstacle::Removed(segment), _)) = diagnosis {
+                finding = Some(wal_removed(&context.config(), &source.member, &segment));
+            }
         }
         let known = &mut context.seen.borrow_mut().server.failures.wal_removed;
         if let Some(new) = finding.as_ref().filter(|new| known.as_ref() != Some(*new)) {

@@ -8,6 +8,9 @@ use crate::node::source;
 use crate::node::standby::check::Check;
 use crate::node::standby::repair;
 use crate::node::task::Scope;
+use crate::os::clock;
+use surus_pure::backoff::outage::commits_may_wait_for;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX};
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
@@ -18,6 +21,8 @@ const RESTORE_MAX: Duration = Duration::from_millis(RUNNING_RESTORE_MS_MAX);
 /// Duration for which the login must fail before a warning. A replica can learn of a planned stop
 /// of its upstream, or of a new leader, after the first refused connection.
 const LOGIN_FAILURE_MIN: Duration = Duration::from_secs(5);
+/// The delays after a failed login. Two checks are also at least `loop_wait` apart.
+const LOGIN_DELAYS: Limits = Limits::up_to_a_minute(500);
 /// The restore_command timeout in seconds that operators are advised to set. With it, PostgreSQL
 /// continues on its own before Surus would restart it.
 pub const ADVISED_LIMIT_S: u64 = 15;
@@ -29,6 +34,9 @@ pub(crate) struct StreamingCheck {
     /// The member that has refused every login since that time. This is the reported failure.
     login_failure: Option<(String, Instant)>,
     checked_at: Option<Instant>,
+    backoff: Backoff,
+    /// The upstream to which `backoff` applies, and whether it was known to be down.
+    subject: Option<(Source, bool)>,
 }
 
 impl Check for StreamingCheck {
@@ -43,7 +51,11 @@ impl Check for StreamingCheck {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         self.checked_at = Some(Instant::now());
         repair::report(context, Symptom::StreamingChecked);
-        let found = match stalled_upstream(context) {
+        let upstream = stalled_upstream(context);
+        if !self.may_log_in(context, upstream.as_ref()) {
+            return Ok(());
+        }
+        let found = match upstream {
             Some(source) => self
                 .find_reason(context, &source, RESTORE_MAX)
                 .await
@@ -63,7 +75,7 @@ impl Check for StreamingCheck {
     }
 
     fn withdraw(&mut self, context: &NodeContext) {
-        self.login_failure = None;
+        (self.login_failure, self.subject) = (None, None);
         publish_failure(context, None);
     }
 }
@@ -92,6 +104,18 @@ pub fn may_bypass_archive(context: &NodeContext) -> bool {
 }
 
 impl StreamingCheck {
+    /// Returns false during the delay after a failed login to `upstream`.
+    fn may_log_in(&mut self, context: &NodeContext, upstream: Option<&Source>) -> bool {
+        let subject = upstream.map(|it| (it.clone(), context.is_known_down(&it.member)));
+        if subject != self.subject {
+            self.subject = subject;
+            self.backoff.record_success();
+        }
+        let view = context.view();
+        self.backoff.is_due(clock::now(), context.backoff_conditions())
+            || commits_may_wait_for(&view.own_name, &view.cluster, &context.dynamic())
+    }
+
     /// Determines why no WAL arrives from `source`. An archive that blocks PostgreSQL for longer
     /// than `at_most` is bypassed if possible.
     ///
@@ -104,7 +128,9 @@ impl StreamingCheck {
         at_most: Duration,
     ) -> Result<(), Problem> {
         let began = Instant::now();
-        login(context, source).await.inspect_err(|_| {
+        let logged_in = login(context, source).await;
+        self.backoff.record(clock::now(), LOGIN_DELAYS, &logged_in);
+        logged_in.inspect_err(|_| {
             self.login_failure.take_if(|(member, _)| *member != source.member);
             self.login_failure.get_or_insert_with(|| (source.member.clone(), began));
         })?;
@@ -178,7 +204,7 @@ mod tests {
         let long_ago = Instant::now() - LOGIN_FAILURE_MIN;
         let refused_by = |name: &str| StreamingCheck {
             login_failure: Some((name.into(), long_ago)),
-            checked_at: None,
+            ..StreamingCheck::default()
         };
         for mut check in [StreamingCheck::default(), refused_by("n3")] {
             assert_eq!(check.run(&node.context).await, Ok(()), "the upstream may be stopping");
@@ -252,7 +278,8 @@ mod tests {
         let title = "postgres: startup recovering 000000010000000000000003";
         let startup = Process::start(&server, title, "sleep 60 &");
         let login_failure = Some(("n1".into(), Instant::now()));
-        let (mut result, mut check) = (Ok(()), StreamingCheck { login_failure, checked_at: None });
+        let (mut result, mut check) =
+            (Ok(()), StreamingCheck { login_failure, ..Default::default() });
         node.context.seen.borrow_mut().server.failures.streaming = Some("n1 is down".into());
         // On a busy host the time limit may expire between two checks.
         for _ in 0..5 {

@@ -18,6 +18,7 @@ use crate::node::standby_cluster::remote_choice::{
 use crate::node::state::local::RemoteHosts;
 use crate::os::clock;
 use crate::postgres::Server;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
 use surus_pure::cluster::standby_cluster::activity::{
     Activity, CONFIRMATION_MS, Search, check_promotion,
@@ -37,7 +38,8 @@ use surus_pure::problem::Problem;
 pub use section::check_section;
 use slot::SiteSlot;
 
-/// Interval between inspections while there is no problem. Otherwise the interval is `loop_wait`.
+/// Interval between inspections while there is no problem. After a problem it is `loop_wait`, and
+/// grows to this value while the problems stay the same.
 const HEALTHY_INTERVAL: Duration = Duration::from_secs(10);
 /// The problem reported while replay is paused. PostgreSQL pauses replay when the remote raises a
 /// parameter above the local value.
@@ -68,6 +70,7 @@ fn inspection_target(context: &NodeContext) -> Option<InspectionTarget> {
 /// Inspects the remote while this node is a standby leader, or runs the first copy of a new standby
 /// cluster. Runs until the daemon exits.
 pub async fn watch_remote(context: Rc<NodeContext>) {
+    let mut backoff = Backoff::default();
     while context.view.has_changed().is_ok() {
         let target = inspection_target(&context);
         // A promotion must not wait for an earlier inspection of a lost site.
@@ -75,12 +78,13 @@ pub async fn watch_remote(context: Rc<NodeContext>) {
         let Some(target) = &target else {
             context.seen.borrow_mut().remote = None;
             *remote_hosts(&context) = RemoteHosts::default();
+            backoff.record_success();
             changed.await;
             continue;
         };
         tokio::select! {
             () = changed => {}
-            () = inspect_and_wait(&context, target) => {}
+            () = inspect_and_wait(&context, target, &mut backoff) => {}
             () = watch_replay(&context) => {}
         }
     }
@@ -98,21 +102,46 @@ async fn until(context: &NodeContext, condition: impl Fn() -> bool) {
 }
 
 /// Inspects the remote, and waits until the next inspection is due.
-async fn inspect_and_wait(context: &Rc<NodeContext>, target: &InspectionTarget) {
+async fn inspect_and_wait(
+    context: &Rc<NodeContext>,
+    target: &InspectionTarget,
+    backoff: &mut Backoff,
+) {
+    let reloads = context.seen.borrow().reloads;
     let facts = inspect_remote(context, target).await;
+    let is_lasting = facts.as_ref().is_some_and(|facts| has_lasting_problem(context, facts));
     let healthy = facts.as_ref().is_none_or(|facts| is_healthy(context, facts));
     let outage = facts.as_ref().and_then(|facts| outage_event(context, target, facts));
     record_remote_facts(context, facts);
     // The restart of a demoted site is no outage, and the entry would delay the promotion.
     propose(context, outage.filter(|_| awaited_token(context).is_none())).await;
     replace_outdated_record(context).await;
+    let (now, first_ms) = (clock::now(), context.dynamic().loop_wait_ms);
+    if !is_lasting {
+        backoff.record_success();
+    }
+    let longest_ms = first_ms.max(HEALTHY_INTERVAL.as_millis() as u64);
+    backoff.record_failure(now, Limits { first_ms, longest_ms }, 0);
     let interval = match context.dynamic() {
         _ if healthy => HEALTHY_INTERVAL,
         dynamic if dynamic.leaves_standby => Duration::from_millis(CONFIRMATION_MS),
-        dynamic => Duration::from_millis(dynamic.loop_wait_ms),
+        _ => Duration::from_millis(backoff.due_at() - now),
     };
-    let streamed = healthy && streams(context);
-    tokio::time::timeout(interval, until(context, || streamed && !streams(context))).await.ok();
+    let streamed = streams(context);
+    let has_changed = || {
+        let is_news = (healthy && streamed || is_lasting) && streams(context) != streamed;
+        is_news || context.seen.borrow().reloads != reloads
+    };
+    tokio::time::timeout(interval, until(context, has_changed)).await.ok();
+}
+
+/// Returns true if `facts` repeat the last inspection's problems, and no promotion, demotion or
+/// handover waits for the next inspection.
+fn has_lasting_problem(context: &NodeContext, facts: &RemoteFacts) -> bool {
+    let (view, dynamic, seen) = (context.view(), context.dynamic(), context.seen.borrow());
+    let is_repeated = seen.remote.as_ref().is_some_and(|last| last.problems == facts.problems);
+    let is_settled = view.cluster.only_follows(&dynamic) && !dynamic.leaves_standby;
+    !facts.problems.is_empty() && is_repeated && is_settled && awaited_token(context).is_none()
 }
 
 fn awaited_token(context: &NodeContext) -> Option<Token> {

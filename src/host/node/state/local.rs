@@ -17,6 +17,7 @@ use crate::postgres::conf::validate::Verdict;
 use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::provision::progress::CopyProgress;
+use surus_pure::backoff::Backoff;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::contradiction::Contradictions;
 use surus_pure::cluster::facts::outage::{Outage, Symptom};
@@ -52,6 +53,7 @@ use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::version::Version;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
+use surus_pure::problem::Problem;
 
 /// The last observed state of the local PostgreSQL, and the state of this node's callbacks,
 /// bootstrap and settings.
@@ -104,7 +106,8 @@ pub struct LocalState {
     pub warnings: Warnings,
     /// Failures of the `node` flow that were logged within the last minute.
     pub complaints: LogRateLimiter,
-    /// Backoff if the next pg_rewind attempt is postponed; zero if the last one was not.
+    #[doc(hidden)]
+    #[deprecated(note = "unused; the flows schedule the attempts")]
     pub rewind_pause: Duration,
     pub(crate) rewind_retries: Retries,
     /// The number of successful reloads of the configuration file.
@@ -378,6 +381,8 @@ pub struct SlotMaintenance {
     pub(in crate::node) known: Option<LogicalSlotTracker>,
     /// True while the state file is out of date because it could not be written.
     pub(in crate::node) is_unwritten: bool,
+    /// The backoff and the last error of each step that has failed, by step and slot name.
+    pub(in crate::node) failures: BTreeMap<(&'static str, String), (Backoff, Problem)>,
 }
 
 /// Per-minute history of each disk's free bytes, keyed by device number.

@@ -5,8 +5,10 @@ use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
 use crate::operations::recovery_target::publish_progress;
+use crate::os::clock;
 use crate::postgres::datadir::bootstrap_marker::BootstrapMarker;
-use surus_pure::flow::bootstrap::RETRY_MS;
+use surus_pure::backoff::LONGEST_DELAY_MS;
+use surus_pure::node::running_flows::retry_schedule;
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::restore::server_log::ended_before_target;
@@ -14,8 +16,6 @@ use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The time between attempts that replay WAL up to the end of the archive, in ms.
-const REPLAY_RETRY_MS: u64 = 60_000;
 
 /// Publishes `obstacle` and waits until the next attempt is due or the configuration is reloaded.
 /// The message stays published during that attempt, until recovery reports its progress.
@@ -36,10 +36,11 @@ pub(crate) async fn await_repair(
     let doing = String::from("blocked");
     publish_progress(context, RecoveryProgress { doing, hint, ..RecoveryProgress::default() });
     let has_replayed = ended_before_target(&context.server()?.log().log_lines());
+    // An attempt that replays WAL up to the end of the archive is expensive.
     let delay_ms = if has_replayed && is_unchanged(context, method) == Ok(true) {
-        REPLAY_RETRY_MS
+        LONGEST_DELAY_MS
     } else {
-        RETRY_MS
+        retry_schedule(&mut context.flows.borrow_mut()).restore_delay_ms(clock::now())
     };
     let (config, due) = (context.config(), Instant::now() + Duration::from_millis(delay_ms));
     while Instant::now() < due && Arc::ptr_eq(&config, &context.config()) {

@@ -23,8 +23,6 @@ use surus_pure::problem::{Problem, problem};
 
 /// Part of the line that pg_rewind prints just before it changes the first file.
 const FIRST_CHANGE: &str = "need to copy";
-/// The delay between two attempts on a crashed standby.
-const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Server {
     /// Rewinds the stopped data directory to where its history diverges from the source's.
@@ -89,7 +87,7 @@ impl Server {
 
     /// Like [`Server::rewind_by`]. `is_lost` tells whether to stop waiting for the source, given
     /// whether the data has changed. A crashed standby stays marked after any failure, so it is
-    /// retried here, for as long as `may_retry` permits.
+    /// retried here, for as long as `may_retry` permits. That function also waits for the delay.
     pub(crate) async fn rewind_with<F: Future<Output = bool>>(
         &self,
         program: Program,
@@ -122,8 +120,6 @@ impl Server {
             if !is_due || !may_retry(problem.clone()).await {
                 break Err(problem);
             }
-            tracing::warn!("the rewind is postponed: {problem}");
-            tokio::time::sleep(RETRY_DELAY).await;
         };
         let (has_modified, server) = (has_modified.load(Ordering::Relaxed), self.clone());
         // Only a rewind whose outcome is unknown needs the fingerprint.

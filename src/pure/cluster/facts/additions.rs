@@ -26,6 +26,9 @@ pub struct FactAdditions {
     /// consensus sets it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_outdated_record: bool,
+    /// The number of reloads of the member's configuration file, while the cluster does not exist.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reloads: Option<u64>,
     /// The file system of pg_wal, while a slot retains WAL from before the last checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_space: Option<Space>,

@@ -1,5 +1,6 @@
 //! Chooses the member that creates a cluster that does not exist yet, or adopts its existing data.
-use crate::cluster::facts::{DataDirectory, Facts};
+use crate::backoff::Limits;
+use crate::cluster::facts::{DataDirectory, FactAdditions, Facts};
 use crate::cluster::failover::eligibility::{Ineligible, may_create};
 use crate::cluster::state::{Decision, Verdict};
 use crate::cluster::{Millis, RaftId};
@@ -11,12 +12,18 @@ use crate::random;
 
 /// Time for which a new arbiter waits for the members to report on their data directories.
 const SURVEY_MS: Millis = 3000;
+/// The delays after a failed attempt to create the cluster.
+const DELAYS: Limits = Limits::up_to_a_minute(2_000);
 
 /// Tracks failed attempts to create the cluster, as observed by this node.
 #[derive(Default)]
 pub struct Creation {
     /// Local time at which this node observed the last failure.
     failed_at: Option<Millis>,
+    /// The sum of the reloads that the members have reported.
+    reloads: u64,
+    /// True if a member has reloaded its file since the last attempt began, which ends the delay.
+    has_reload: bool,
 }
 
 /// The arbiter's choice while the cluster does not exist.
@@ -32,7 +39,7 @@ pub enum Choice {
 impl Creation {
     /// Records that the entry of a failed attempt was applied at `now`.
     pub fn failed(&mut self, now: Millis) {
-        self.failed_at = Some(now);
+        (self.failed_at, self.has_reload) = (Some(now), false);
     }
 
     /// Chooses the member that creates the cluster, once the contents of all data directories are
@@ -53,7 +60,11 @@ impl Creation {
         if ctx.now < won_at + SURVEY_MS && !has_reported {
             return Choice::Wait;
         }
-        let survey = Survey { ctx, gossip, failed_at: self.failed_at };
+        let reports = members.iter().filter_map(|id| gossip.recent(ctx, *id));
+        let reloads =
+            reports.filter_map(|it| FactAdditions::of(it).reloads).fold(0, u64::saturating_add);
+        self.has_reload |= reloads > std::mem::replace(&mut self.reloads, reloads);
+        let survey = Survey { ctx, gossip, failed_at: self.failed_at, has_reload: self.has_reload };
         let verdicts: Vec<_> = members.iter().map(|id| survey.evaluate(*id)).collect();
         survey.conclude(verdicts)
     }
@@ -68,6 +79,7 @@ struct Survey<'a> {
     ctx: &'a Context<'a>,
     gossip: &'a Gossip,
     failed_at: Option<Millis>,
+    has_reload: bool,
 }
 
 impl Survey<'_> {
@@ -272,10 +284,9 @@ impl Survey<'_> {
     /// up to 60 s, whichever node failed. Otherwise nodes that alternate would never pause.
     fn backoff_has_elapsed(&self) -> bool {
         let Some(failure) = &self.ctx.cluster.initialize_failure else { return true };
-        let attempts = failure.attempts;
-        let wait = (1000 << attempts.min(6)).min(60_000);
+        let wait = DELAYS.delay_ms(failure.attempts.saturating_sub(1));
         let since = self.failed_at.unwrap_or(self.ctx.now);
-        self.ctx.now >= since + wait
+        self.has_reload || self.ctx.now >= since + wait
     }
 }
 

@@ -24,8 +24,6 @@ pub struct Sections<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Correction {
-    /// The flow's backoff ends early.
-    Retry,
     /// PostgreSQL is stopped, and the current step fails.
     Interrupt,
     /// The whole flow fails, so that it does not continue with its next method.
@@ -86,9 +84,7 @@ fn of_first_copy(
     old: Option<Sections<'_>>,
     new: Sections<'_>,
 ) -> Option<Correction> {
-    use replica_build::State::{
-        BackingOff, CatchingUp, Copying, Leaderless, Starting, Waiting, WaitingToStart,
-    };
+    use replica_build::State::{BackingOff, CatchingUp, Copying, Leaderless, Starting, Waiting};
     let Some(after) = remote(&new.bootstrap.dcs) else { return Some(Correction::Abandon) };
     let old = old?;
     let (before, hosts) = (remote(&old.bootstrap.dcs)?, after.hosts());
@@ -98,10 +94,8 @@ fn of_first_copy(
         file.postgresql?.methods(Some(remote)).into_iter().find(|it| it.name == method)
     };
     let is_outdated = match state {
-        Waiting | Leaderless => false,
-        BackingOff => return Some(Correction::Retry),
+        Waiting | Leaderless | BackingOff => false,
         _ if is_built_in && is_other_source => return Some(Correction::Abandon),
-        WaitingToStart => return Some(Correction::Retry),
         Copying => !is_built_in && definition(old, &before) != definition(new, &after),
         Starting | CatchingUp => {
             before != after
@@ -130,7 +124,7 @@ pub fn update_proposal(machine: &dyn AnyMachine, section: &config::Bootstrap, wo
 mod tests {
     use serde_json::json;
 
-    use super::Correction::{Abandon, Interrupt, Retry};
+    use super::Correction::{Abandon, Interrupt};
     use super::*;
     use crate::config::CreateMethod;
 
@@ -168,9 +162,9 @@ mod tests {
     fn first_copy_is_abandoned_only_for_another_source() {
         use replica_build::State::{CatchingUp, Copying, WaitingToStart};
         for (method, remote, expected) in [
-            (BASEBACKUP, json!({"host": "a"}), [None, Some(Retry), None]),
-            (BASEBACKUP, json!({"host": "b,a"}), [None, Some(Retry), Some(Interrupt)]),
-            ("restore", json!({"host": "b"}), [None, Some(Retry), Some(Interrupt)]),
+            (BASEBACKUP, json!({"host": "a"}), [None, None, None]),
+            (BASEBACKUP, json!({"host": "b,a"}), [None, None, Some(Interrupt)]),
+            ("restore", json!({"host": "b"}), [None, None, Some(Interrupt)]),
             (BASEBACKUP, json!({"host": "b"}), [Some(Abandon); 3]),
             ("restore", Value::Null, [Some(Abandon); 3]),
         ] {

@@ -8,6 +8,7 @@ use super::{LeaseStatus, Situation, Sources};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::poll_sequence::PollSequence;
 use crate::cluster::slots::watch::Observation;
+use crate::cluster::sync::SyncStep;
 use crate::cluster::sync::inherited::InheritedNames;
 use crate::cluster::sync::removal::{Inquiry, Removals};
 use crate::cluster::{Millis, RaftId};
@@ -24,6 +25,8 @@ pub struct Inputs<'a> {
     pub is_bootstrapping: bool,
     /// Whether the cluster cannot start from this node's existing data yet.
     pub has_adoption_obstacle: bool,
+    /// The step for the synchronous set that has failed and must not be repeated yet.
+    pub delayed_sync_step: Option<SyncStep>,
     /// The polls of the local PostgreSQL.
     pub polls: PollSequence,
     /// `None` if the situation is only for a flow that never stops PostgreSQL itself.
@@ -102,6 +105,9 @@ impl SituationBuilder {
         self.keep_inherited_names(&mut built.situation, own, &members, dynamic, now);
         let step = &mut built.situation.sync.step;
         built.inquiries = self.removals.review(step, cluster, &members, &silent, inputs.polls);
+        if *step == inputs.delayed_sync_step {
+            *step = None;
+        }
         built.is_provisional |= had_step && step.is_none();
 
         if let Some(stop) = inputs.stop {

@@ -7,6 +7,7 @@ pub mod fault;
 
 use std::mem::discriminant;
 
+use crate::backoff::{Backoff, Conditions, Limits};
 use crate::cluster::Millis;
 use crate::cluster::state::ClusterState;
 use crate::postgres::wal::lsn::Lsn;
@@ -15,10 +16,9 @@ use fault::Fault;
 
 /// The time for which replay must stand still before a check. An automatic rewind begins earlier.
 const STANDSTILL_MS: Millis = 10_000;
-/// Bounds of the interval between checks. The interval grows while the result stays the same,
-/// because object storage charges for each request.
-const INTERVAL_MS_MIN: Millis = 30_000;
-const INTERVAL_MS_MAX: Millis = 300_000;
+/// The intervals between checks. They grow while the result stays the same, because object storage
+/// charges for each request.
+const INTERVALS: Limits = Limits { first_ms: 30_000, longest_ms: 300_000 };
 
 /// The WAL that a standby has replayed.
 #[derive(Clone, Debug, Default)]
@@ -66,9 +66,9 @@ impl Replayed {
 pub struct Checks {
     /// The replay position, and the time at which it was first observed.
     position: Option<(Lsn, Millis)>,
-    due_at: Millis,
-    /// The time since which the checks have had the same result.
-    unchanged_since: Option<Millis>,
+    backoff: Backoff,
+    /// The time from which a suspected fault can be confirmed.
+    confirm_at: Millis,
     /// The result of the last check at this position.
     suspected: Option<Fault>,
     confirmed: Option<Fault>,
@@ -78,7 +78,7 @@ pub struct Checks {
 
 impl Checks {
     /// Records the replay position, and returns true if a check is due.
-    pub fn observe(&mut self, now: Millis, position: Lsn) -> bool {
+    pub fn observe(&mut self, now: Millis, position: Lsn, conditions: Conditions) -> bool {
         if self.position.take_if(|(known, _)| *known != position).is_some() {
             self.suspected = None;
             if let Some(Fault::Diverged { fork, .. }) = self.confirmed.take() {
@@ -86,7 +86,7 @@ impl Checks {
             }
         }
         let (_, since) = *self.position.get_or_insert((position, now));
-        now >= self.due_at.max(since + STANDSTILL_MS)
+        self.backoff.is_due(now, conditions) && now >= self.confirm_at.max(since + STANDSTILL_MS)
     }
 
     /// Records the result of a check. `retry_ms` is `wal_retrieve_retry_interval`.
@@ -109,20 +109,19 @@ impl Checks {
         };
         self.suspected.clone_from(&found);
         if !is_certain && !is_repeated {
-            self.due_at = now + STANDSTILL_MS.max(2 * retry_ms);
+            self.confirm_at = now + STANDSTILL_MS.max(2 * retry_ms);
             return;
         }
         if kind(&found) != kind(&self.confirmed) {
-            self.unchanged_since = None;
+            self.backoff.record_success();
         }
-        let unchanged_ms = now - *self.unchanged_since.get_or_insert(now);
         self.confirmed = found;
-        self.due_at = now + (unchanged_ms / 10).clamp(INTERVAL_MS_MIN, INTERVAL_MS_MAX);
+        self.backoff.record_failure(now, INTERVALS, 0);
     }
 
     /// Records a check that had no result. The known fault remains.
     pub fn postpone(&mut self, now: Millis) {
-        self.due_at = now + INTERVAL_MS_MIN;
+        self.backoff.record_failure(now, INTERVALS, 0);
     }
 
     /// Returns the confirmed fault at the current replay position.

@@ -125,7 +125,7 @@ fn checks_need_standstill_and_become_rare() {
     let count_in_day = |position: fn(u64) -> u64| {
         let (mut checks, mut count) = (Checks::default(), 0);
         for second in 0..86_400 {
-            if checks.observe(second * 1000, Lsn(position(second))) {
+            if checks.observe(second * 1000, Lsn(position(second)), Conditions::default()) {
                 checks.record(second * 1000, None, 5_000);
                 count += 1;
             }
@@ -140,14 +140,14 @@ fn checks_need_standstill_and_become_rare() {
 #[test]
 fn fault_is_confirmed_after_retry_and_ends_with_progress() {
     let (mut checks, fault) = (Checks::default(), Fault::UnusableSegment(segment(1, 5)));
-    checks.observe(0, Lsn(1));
+    checks.observe(0, Lsn(1), Conditions::default());
     // A slow restore of a long record proceeds from segment to segment at one replay position.
     checks.record(5_000, Some(Fault::UnusableSegment(segment(1, 4))), 0);
     checks.record(10_000, Some(fault.clone()), 60_000);
-    assert!(checks.fault().is_none() && !checks.observe(100_000, Lsn(1)));
+    assert!(checks.fault().is_none() && !checks.observe(100_000, Lsn(1), Conditions::default()));
     checks.record(130_000, Some(fault.clone()), 60_000);
     assert_eq!(checks.fault(), Some(&fault));
-    checks.observe(131_000, Lsn(2));
+    checks.observe(131_000, Lsn(2), Conditions::default());
     assert_eq!(checks.fault(), None);
 }
 
@@ -156,7 +156,7 @@ fn fault_is_confirmed_after_retry_and_ends_with_progress() {
 fn fork_is_no_divergence_if_replay_continues() {
     let (mut checks, fork, timeline) = (Checks::default(), FORK, 2);
     for (now, position) in [(0, 1), (60_000, 2), (70_000, 2)] {
-        checks.observe(now, Lsn(position));
+        checks.observe(now, Lsn(position), Conditions::default());
         checks.record(now, Some(Fault::Diverged { fork, timeline }), 0);
     }
     assert_eq!(checks.fault(), Some(&Fault::TwoBranches { fork, timeline }));

@@ -9,6 +9,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::observed::Observed;
+use super::reconnection::Reconnection;
 use super::symptoms::{Response, Timers};
 use super::wal_sources::Restrictions;
 use crate::cluster::Millis;
@@ -29,6 +30,7 @@ pub struct Supervisor {
     /// The current or last run of the flow.
     machine: Option<Machine<Standby>>,
     timers: Timers,
+    reconnection: Reconnection,
     /// True once this daemon has requested the restart for which the flow waits.
     has_requested_restart: bool,
     /// The copy whose stored finding is unreadable, until its WAL needs no protection.
@@ -88,6 +90,7 @@ impl Supervisor {
         Restrictions {
             protects_wal: self.needed_protection(node).is_some(),
             bypasses_archive: self.findings(node).bypasses_archive,
+            retries_slowly: self.reconnection.is_slow(node),
             ..Restrictions::default()
         }
     }
@@ -154,6 +157,7 @@ impl Supervisor {
         }
         if matches!(symptom, Symptom::Round) {
             orders.extend(self.follow_restart(node, journal)?);
+            orders.extend(self.reconnection.observe(node));
         }
         let findings = self.findings(node);
         match self.timers.respond(node, &findings, symptom) {

@@ -66,6 +66,8 @@ pub struct Restrictions {
     pub awaits_first_promotion: bool,
     /// The newest timeline that the standby may follow, if a newer one belongs to another server.
     pub last_timeline: Option<u32>,
+    /// The standby has been unable to stream for so long that frequent retries cost too much.
+    pub retries_slowly: bool,
 }
 
 /// Everything on which a standby's sources depend.
@@ -161,7 +163,8 @@ fn retry_interval_ms(inputs: SourceInputs) -> Option<Millis> {
     let has_no_remote_host = section.is_some_and(|section| section.host.is_none());
     let follows_only_archive =
         inputs.upstream.is_none() && (inputs.tags.nostream() || has_no_remote_host);
-    if follows_only_archive { None } else { Some(RECONNECT_INTERVAL_MS) }
+    let is_slow = follows_only_archive || inputs.restrictions.retries_slowly;
+    if is_slow { None } else { Some(RECONNECT_INTERVAL_MS) }
 }
 
 #[cfg(test)]

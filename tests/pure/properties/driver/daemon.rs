@@ -137,13 +137,12 @@ impl Daemon {
     }
 
     /// Applies a change of the `bootstrap` section to the innermost flow.
-    pub fn reload(&mut self, old_and_new: [&config::Bootstrap; 2], random: &mut Random) {
+    pub fn reload(&mut self, old_and_new: [&config::Bootstrap; 2]) {
         let [old, new] = old_and_new.map(|bootstrap| Sections { bootstrap, postgresql: None });
         let top = self.stack.len() - 1;
         let Actor { frame, end: None, .. } = &self.stack[top] else { return };
         let (state, result) = (frame.machine().state(), Err("the file has changed".into()));
         match correction(frame.machine(), Some(old), new) {
-            Some(Correction::Retry) => self.elapse(top, random),
             Some(Correction::Interrupt) => self.finish(top, result),
             Some(Correction::Abandon) => {
                 self.execute(top, state, Cause::Abandon, vec![Order::End(result)]);

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::cutover::{Change, Cutover, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::section::restore::on_cutover;
@@ -11,11 +12,17 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::operations::propose::propose_entry;
+use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::provision::initdb::script_dsn;
 
+/// The delays before the work is repeated because its result could not be recorded.
+const DELAYS: Limits = Limits::up_to_a_minute(1_000);
+
 #[derive(Default)]
-pub(crate) struct FollowUp;
+pub(crate) struct FollowUp {
+    backoff: Backoff,
+}
 
 impl Task for FollowUp {
     const SCOPE: Scope = Scope::Primary;
@@ -31,6 +38,9 @@ impl Task for FollowUp {
         let Some((record, origin)) = due.and_then(|it| Some((it, it.origin.as_ref()?))) else {
             return Ok(());
         };
+        if !self.backoff.is_due(clock::now(), context.backoff_conditions()) {
+            return Ok(());
+        }
         // Work for an undone switch must not delay later work.
         let is_current = || {
             let view = context.view();
@@ -49,7 +59,8 @@ impl Task for FollowUp {
         problem.iter().for_each(|problem| tracing::warn!("after the cutover: {problem}"));
         // The entry is refused only if a later switch or operation has replaced this one.
         let change = Change::new(origin.index, Step::FollowedUp { problem });
-        propose_entry(context, LogEntry::Cutover(change)).await.ok();
+        let recorded = propose_entry(context, LogEntry::Cutover(change)).await;
+        self.backoff.record(clock::now(), DELAYS, &recorded);
         Ok(())
     }
 }

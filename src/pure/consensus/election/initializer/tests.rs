@@ -63,7 +63,7 @@ fn chosen(all: &[Facts], failures: u32, waited: Millis) -> Option<(RaftId, bool)
         gossip.on_handshake(&ctx, &mut out, Greeting { id, addr, ..Greeting::default() });
         gossip.receive(&ctx, &mut out, facts.clone().into());
     }
-    match (Creation { failed_at: Some(9_000) }).choose(&ctx, &gossip, 0) {
+    match (Creation { failed_at: Some(9_000), ..Creation::default() }).choose(&ctx, &gossip, 0) {
         Choice::Creator(id, _, decision) => Some((id, decision.reason.contains("adopts"))),
         Choice::Nobody(_) | Choice::Wait => None,
     }

@@ -60,6 +60,7 @@ impl Leader {
             is_suspended: false,
             is_bootstrapping: false,
             has_adoption_obstacle: false,
+            delayed_sync_step: None,
             polls: PollSequence::default(),
             stop: Some(StopInputs {
                 preparation: &mut self.preparation,

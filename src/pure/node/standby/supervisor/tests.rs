@@ -440,3 +440,24 @@ fn restart_for_slots_waits_for_operator_or_clients() {
         assert_eq!(node.report(staged(&[], has_clients)), Some(repair));
     }
 }
+
+/// Promises P10 and P12.
+#[test]
+fn standby_that_cannot_stream_retries_slowly_unless_commits_wait() {
+    let mut node = Node::default();
+    let round = |node: &mut Node, seconds: Millis| {
+        node.state.now = seconds * 1000;
+        let is_rewritten = node.report(Symptom::Round) == Some(Repair::Reconfigure);
+        (is_rewritten, node.supervisor.restrictions(node.state.observed()).retries_slowly)
+    };
+    let rounds = [0, 59, 60, 61].map(|seconds| round(&mut node, seconds));
+    assert_eq!(rounds, [(false, false), (false, false), (true, true), (false, true)]);
+    node.state.cluster.lease = Some(Lease::new(1, 4, 2_000, Purpose::Lead));
+    assert!(!node.supervisor.restrictions(node.state.observed()).retries_slowly);
+    assert_eq!([62, 122].map(|seconds| round(&mut node, seconds)), [(true, false), (true, true)]);
+    node.state.sql.replication_state = Some("streaming".into());
+    assert_eq!([123, 126].map(|seconds| round(&mut node, seconds)), [(false, true), (true, false)]);
+    node.state.sql.replication_state = None;
+    node.configure(&json!({"synchronous_mode": true, "synchronous_mode_strict": true}));
+    assert_eq!([127, 999].map(|seconds| round(&mut node, seconds)), [(false, false); 2]);
+}
