@@ -18,8 +18,8 @@ impl Limits {
         Limits { first_ms, longest_ms: LONGEST_DELAY_MS }
     }
 
-    /// Returns the delay after a failure that follows `earlier` others. An action whose failures are
-    /// counted in a stored format uses this function instead of a [`Backoff`].
+    /// Returns the delay after a failure that follows `earlier` others. An action whose failures
+    /// are counted in a stored format uses this function instead of a [`Backoff`].
     pub fn delay_ms(self, earlier: u32) -> Millis {
         self.first_ms.saturating_mul(2_u64.saturating_pow(earlier)).min(self.longest_ms)
     }

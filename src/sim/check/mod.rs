@@ -1,11 +1,11 @@
-//! Checks the promises P1 to P11 after every event. Each check is a separate module.
+//! Checks the promises P1 to P12 after every event. Each check is a separate module.
 //!
 //! The promises are: at most one writer (P1), no loss of acknowledged commits (P2), at most one
 //! initialization (P3), no removal of needed data (P4), every flow ends or reports what it waits
 //! for (P5), no effect before its cause is durable (P6), recovery after faults stop (P7), no
 //! needless harm in a stall (P8), patience with work that advances (P9), no needless wait of
-//! clients (P10), and a ready second site (P11). Codes that start with `I-` name invariants of
-//! individual features.
+//! clients (P10), a ready second site (P11), and a bounded cost of a lasting fault (P12). Codes
+//! that start with `I-` name invariants of individual features.
 //!
 //! A check reads the simulation and returns a description of the violation, or `None`. The state
 //! that checks keep between events is part of the simulation like any other state.
@@ -35,7 +35,7 @@ use surus_pure::consensus::lease::Promise;
 /// A violated promise and a description of the violation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The violated rule: `P1` to `P11`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
+    /// The violated rule: `P1` to `P12`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
     /// `I-WD`, `I-ROL`, `I-AR`), a rule of the specification (`HA-4`), a scenario expectation or
     /// an assertion.
     pub promise: &'static str,
@@ -125,6 +125,7 @@ pub struct Checks {
     /// The running long steps, by node.
     pub(crate) long_steps: BTreeMap<usize, Watch>,
     write_pause: pause_account::Account,
+    pub(crate) costs: liveness::bounded_cost::Costs,
     /// The first violation during the current event.
     found: Option<Violation>,
 }

@@ -2,8 +2,8 @@
 //! and changes that have no cause.
 use super::active_faults;
 use super::liveness::{
-    commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence, second_site,
-    silent_standby, successor, votes, write_pause,
+    bounded_cost, commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence,
+    second_site, silent_standby, successor, votes, write_pause,
 };
 use super::safety::{health_checks, patience};
 use crate::engine::world::World;
@@ -38,4 +38,6 @@ pub fn check(world: &mut World) {
     world.checks.record("I-QC", finding);
     let finding = second_site::overdue(world).or_else(|| second_site::leftover_slot(world));
     world.checks.record("P11", finding);
+    let finding = bounded_cost::excessive_cost(world);
+    world.checks.record("P12", finding);
 }

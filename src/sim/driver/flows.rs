@@ -336,6 +336,10 @@ impl FlowDriver<'_> {
         let Some(flow) = flows.find(|flow| flow.serial == serial) else { return Vec::new() };
         let mut all = directives(&mut flow.frame, orders);
         daemon.retries.apply(flow.frame.machine(), &mut all, now);
+        self.checks.costs.count_record(self.host.at);
+        if all.iter().any(begins_operation) {
+            self.checks.costs.count_operation(self.host.at, flow.frame.machine());
+        }
         all
     }
 
@@ -435,4 +439,9 @@ impl FlowDriver<'_> {
         let wait = self.ctx.rng.between(200, 3000);
         self.ctx.on_host(self.host.at, wait, HostEvent::StartDaemon);
     }
+}
+
+/// Returns true if the directive starts work that has a cost. A predetermined failure has none.
+fn begins_operation(directive: &Directive) -> bool {
+    matches!(directive, Directive::Begin { work, .. } if !matches!(work, WorkUnit::Fail(_)))
 }

@@ -129,6 +129,7 @@ pub(crate) fn finish_event(world: &mut World, at: usize) -> bool {
     let Some(daemon) = &mut world.hosts[at].daemon else { return false };
     for (from, to) in daemon.standby_transitions.drain(..) {
         world.checks.record_transition(Standby::ID, &from, &to);
+        world.checks.costs.count_record(at);
     }
     let Some(error) = daemon.journal_error.take() else { return false };
     world.flows(at).fence(&error);

@@ -34,6 +34,7 @@ pub(crate) fn apply(world: &mut World, fault: Fault) {
     world.ctx.last_fault = Some(std::mem::discriminant(&fault));
     world.ctx.faulted_at = world.ctx.now;
     world.checks.calm.disturbed_at = world.ctx.now;
+    world.checks.costs.restart(world.ctx.now);
     if targets_suspended_host(world, fault) {
         return;
     }
@@ -341,6 +342,7 @@ pub fn heal(world: &mut World) {
     world.ctx.healed = true;
     world.ctx.faulted_at = world.ctx.now;
     world.checks.calm.disturbed_at = world.ctx.now;
+    world.checks.costs.restart(world.ctx.now);
     world.network.heal();
     sites::hand_over(world);
     operator::schedule_check(&mut world.ctx);

@@ -33,12 +33,24 @@ pub struct Environment {
     pub slow_receiver: Option<SlowReceiver>,
     /// Only scenario files set this.
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_replay: Option<FailingReplay>,
+    /// Only scenario files set this.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub smart_shutdown: Option<SmartShutdown>,
     /// The storage of the archives. Without it, this site's archive stays empty.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive: Option<Storage>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub other_site: Option<OtherSite>,
+}
+
+/// A period in which a standby exits soon after each start, because its replay fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FailingReplay {
+    pub node: usize,
+    pub at_ms: Millis,
+    pub ms: Millis,
 }
 
 /// A WAL receiver that falls behind for a period, and catches up only afterwards.
@@ -74,6 +86,7 @@ pub(super) fn generate(plan: &Plan) -> Environment {
         checkpoint_ms: if rng.in_thousand(300) { checkpoint_ms } else { 0 },
         archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),
         restore_free_bytes: rng.in_thousand(150).then_some(free),
+        failing_replay: None,
         smart_shutdown: None,
         tcp_backoff: rng.in_thousand(250),
         slow_receiver: rng.in_thousand(250).then(|| SlowReceiver::generate(plan, &mut rng)),

@@ -82,6 +82,7 @@ fn has_wal_for(world: &World, at: usize, ours: &Cluster, upstream: Option<usize>
 pub fn stream(world: &mut World, at: usize) {
     archiver::run(&mut world.hosts[at], &mut world.ctx);
     archive_recovery::follow_storage(&mut world.hosts[at], &mut world.ctx);
+    fail_replay(&mut world.hosts[at], &mut world.ctx);
     let has_replayed = replay(&mut world.hosts[at], world.ctx.now);
     let may_receive = may_receive(&mut world.hosts[at], has_replayed, &mut world.ctx);
     let server = world.hosts[at].postgres.server.as_ref();
@@ -116,6 +117,24 @@ fn may_receive(host: &mut Host, has_replayed: bool, ctx: &mut Context) -> bool {
         archive_recovery::retry(host, ctx);
     }
     has_returned
+}
+
+/// Stops the replay of a standby while `failing_replay` lasts. The server exits at a random time
+/// after it has begun to accept connections.
+fn fail_replay(host: &mut Host, ctx: &mut Context) {
+    let Some(fault) = ctx.environment.failing_replay.filter(|it| it.node == host.at) else {
+        return;
+    };
+    let ends_at = fault.at_ms.saturating_add(fault.ms);
+    if ctx.healed || !(fault.at_ms..ends_at).contains(&ctx.now) {
+        return;
+    }
+    host.replay_delayed_until = ends_at;
+    let Some(server) = host.postgres.server.as_ref().filter(|it| it.in_recovery) else { return };
+    if server.accepts && ctx.rng.in_thousand(300) {
+        ctx.log(host.at, "replay fails");
+        host.end_postgres(false, ctx);
+    }
 }
 
 /// Lets a standby replay the WAL that it had at startup, unless replay is delayed. Returns false

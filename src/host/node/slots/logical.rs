@@ -167,7 +167,11 @@ impl LogicalSlots {
             let advance = async {
                 match server.advance_in_sessions(&mut sessions, &name, &database, to).await {
                     Err(problem) if is_unusable_error(&problem) => {
-                        tracing::warn!(name, %problem, "dropping an unusable copy of a logical slot");
+                        tracing::warn!(
+                            name,
+                            %problem,
+                            "dropping an unusable copy of a logical slot"
+                        );
                         drop_copy(context, &server, &name).await
                     }
                     advanced => advanced,

@@ -1,0 +1,207 @@
+//! Checks P12: while a fault lasts, the operations, journal records and Raft log entries stay below
+//! a fixed rate, and nothing that is stored grows without a limit.
+//!
+//! The measurement begins three minutes after the last injected event, when every delay has reached
+//! its longest value. It reads only the models, so the daemon's opinion of an outage excuses nothing.
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+use surus_pure::cluster::Millis;
+use surus_pure::flow::bootstrap::Bootstrap;
+use surus_pure::flow::replica_build::ReplicaBuild;
+use surus_pure::machine::any::AnyMachine;
+use surus_pure::machine::{Flow, Machine};
+
+use crate::engine::world::World;
+
+const SETTLING_MS: Millis = 180_000;
+const WINDOW_MS: Millis = 600_000;
+/// The attempts in one window, if they are a minute apart. A build's jitter shortens that to 45 s.
+const ATTEMPTS_MAX: u64 = WINDOW_MS / 45_000 + 1;
+/// The same for attempts that may end an outage, which are 2 s apart (P10).
+const URGENT_ATTEMPTS_MAX: u64 = WINDOW_MS / 2_000 + 1;
+/// A node is inspected before its start, after its start and after its exit.
+const INSPECTIONS_PER_ATTEMPT: u64 = 3;
+/// An attempt needs a grant, a release, and up to two decisions that no member is eligible.
+const ENTRIES_PER_ATTEMPT: u64 = 4;
+/// The records of an operation's result, of a choice, of a child flow and of a delay.
+const RECORDS_PER_OPERATION: u64 = 4;
+/// The longest list that Surus keeps. Six hours of attempts would exceed it.
+const ITEMS_MAX: usize = 300;
+/// A text counts as a list of lines of this length.
+const LINE_BYTES: usize = 20;
+/// The Raft log is compacted after about half as many entries.
+const LOG_ENTRIES_MAX: usize = 2_200;
+
+/// The costs since the last injected event.
+#[derive(Debug, Default)]
+pub(crate) struct Costs {
+    injected_at: Millis,
+    window: Option<Window>,
+}
+
+/// The work that one state of a flow does on one node.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Step {
+    node: usize,
+    flow: &'static str,
+    state: &'static str,
+    /// The method and the source of a replica build, which tries each of them in one attempt.
+    choice: (usize, usize),
+}
+
+#[derive(Debug, Default)]
+struct Window {
+    began_at: Millis,
+    operations: BTreeMap<Step, u64>,
+    /// The journal records, by node.
+    records: BTreeMap<usize, u64>,
+    has_outage: bool,
+    at_start: Totals,
+}
+
+/// The quantities that only grow.
+#[derive(Debug, Default)]
+struct Totals {
+    entries: u64,
+    /// The timeline IDs that are reserved, less those that promotions account for.
+    unused_timelines: u64,
+    /// The length of the longest list in the replicated state and in each node's last records.
+    longest_lists: BTreeMap<String, usize>,
+}
+
+impl Costs {
+    /// Restarts the measurement, because a new fault or request justifies new work.
+    pub(crate) fn restart(&mut self, now: Millis) {
+        *self = Costs { injected_at: now, window: None };
+    }
+
+    pub(crate) fn count_operation(&mut self, node: usize, machine: &dyn AnyMachine) {
+        let Some(window) = &mut self.window else { return };
+        let build = machine.as_any().downcast_ref::<Machine<ReplicaBuild>>();
+        let choice = build.map_or((0, 0), |it| (it.knowledge().method, it.knowledge().source_at));
+        let step = Step { node, flow: machine.flow(), state: machine.state(), choice };
+        *window.operations.entry(step).or_default() += 1;
+    }
+
+    pub(crate) fn count_record(&mut self, node: usize) {
+        if let Some(window) = &mut self.window {
+            *window.records.entry(node).or_default() += 1;
+        }
+    }
+}
+
+/// Reports the first cost that has exceeded its limit in the window that ends now.
+pub(crate) fn excessive_cost(world: &mut World) -> Option<String> {
+    let (now, is_outage) = (world.ctx.now, is_outage(world));
+    let costs = &mut world.checks.costs;
+    match &mut costs.window {
+        None if now < costs.injected_at + SETTLING_MS => return None,
+        Some(window) if now < window.began_at + WINDOW_MS => {
+            window.has_outage |= is_outage;
+            return None;
+        }
+        _ => {}
+    }
+    let (ended, totals) = (costs.window.take(), Totals::of(world));
+    let finding = ended.and_then(|window| {
+        let rate = window.excessive_rate(world, &totals);
+        let what = rate.or_else(|| totals.growth_since(&window.at_start));
+        Some(format!("in ten minutes of a lasting fault, {}", what.or_else(|| long_log(world))?))
+    });
+    let window = Window { began_at: now, at_start: totals, ..Window::default() };
+    world.checks.costs.window = Some(window);
+    finding
+}
+
+/// Returns true if the cluster should accept writes, but has no primary or no required standby.
+fn is_outage(world: &World) -> bool {
+    let Some(state) = &world.checks.state else { return false };
+    if world.checks.costs.window.is_none() || world.checks.identity.is_none() {
+        return false;
+    }
+    let is_strict = state.config.as_ref().is_some_and(|it| it["synchronous_mode_strict"] == true);
+    let lacks_standby = state.sync.as_ref().is_none_or(|sync| sync.sync_standby.is_empty());
+    !world.checks.only_follows() && (world.leader().is_none() || is_strict && lacks_standby)
+}
+
+impl Window {
+    fn attempts_max(&self) -> u64 {
+        if self.has_outage { URGENT_ATTEMPTS_MAX } else { ATTEMPTS_MAX }
+    }
+
+    fn operations_max(&self, step: &Step) -> u64 {
+        match (step.flow, step.state) {
+            (ReplicaBuild::ID | Bootstrap::ID, _) => ATTEMPTS_MAX,
+            (_, "adjusting_sync") => URGENT_ATTEMPTS_MAX,
+            (_, "inspecting") => INSPECTIONS_PER_ATTEMPT * self.attempts_max(),
+            _ => self.attempts_max(),
+        }
+    }
+
+    fn excessive_rate(&self, world: &World, totals: &Totals) -> Option<String> {
+        for (step, count) in &self.operations {
+            let (name, limit) = (&world.hosts[step.node].name, self.operations_max(step));
+            if *count > limit {
+                let Step { flow, state, .. } = step;
+                return Some(format!("{name} ran {flow}.{state} {count} times (limit {limit})"));
+            }
+        }
+        for (node, count) in &self.records {
+            let own = self.operations.iter().filter(|(step, _)| step.node == *node);
+            let operations: u64 = own.map(|(_, count)| count).sum();
+            let limit = RECORDS_PER_OPERATION * operations.max(ATTEMPTS_MAX);
+            if *count > limit {
+                let name = &world.hosts[*node].name;
+                return Some(format!("{name} wrote {count} journal records (limit {limit})"));
+            }
+        }
+        let count = totals.entries.saturating_sub(self.at_start.entries);
+        let limit = ENTRIES_PER_ATTEMPT * self.attempts_max();
+        (count > limit).then(|| format!("the Raft log got {count} entries (limit {limit})"))
+    }
+}
+
+impl Totals {
+    fn of(world: &World) -> Totals {
+        let state = world.checks.state.as_ref();
+        let stored = serde_json::to_value(state).expect("the cluster state is serializable");
+        let mut longest_lists = BTreeMap::new();
+        longest_lists.insert("the replicated state".to_owned(), longest_list(&stored));
+        for host in &world.hosts {
+            for flow in host.disk.journal.keys() {
+                let length = host.disk.last_record(flow).as_ref().map_or(0, longest_list);
+                longest_lists.insert(format!("the {flow} record of {}", host.name), length);
+            }
+        }
+        let reserved = u64::from(state.map_or(0, |state| state.timeline));
+        let unused_timelines = reserved.saturating_sub(world.checks.timelines.len() as u64);
+        Totals { entries: world.checks.applied, unused_timelines, longest_lists }
+    }
+
+    fn growth_since(&self, before: &Totals) -> Option<String> {
+        // One promotion may be in progress.
+        let wasted = self.unused_timelines.saturating_sub(before.unused_timelines);
+        if wasted > 1 {
+            return Some(format!("{wasted} timeline IDs were reserved and never used"));
+        }
+        let (place, length) = self.longest_lists.iter().find(|(place, length)| {
+            **length > before.longest_lists.get(*place).copied().unwrap_or(0).max(ITEMS_MAX)
+        })?;
+        Some(format!("a list in {place} grew to {length} items"))
+    }
+}
+
+fn longest_list(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => items.iter().map(longest_list).fold(items.len(), usize::max),
+        Value::Object(fields) => fields.values().map(longest_list).fold(fields.len(), usize::max),
+        Value::String(text) => text.len() / LINE_BYTES,
+        _ => 0,
+    }
+}
+
+fn long_log(world: &World) -> Option<String> {
+    let host = world.hosts.iter().find(|host| host.disk.log.entries.len() > LOG_ENTRIES_MAX)?;
+    Some(format!("the Raft log of {} grew to {} entries", host.name, host.disk.log.entries.len()))
+}
