@@ -20,8 +20,10 @@ use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::os::procfs::with_suffix;
 use crate::postgres::postmaster::server_log::{CURRENT_LOGFILES, records};
-use crate::state_files::{RECENT_LOG, SERVER, SERVER_LOG};
+use crate::state_files::{FIRST_FAILURES, RECENT_LOG, SERVER, SERVER_LOG};
+use crate::storage::first_failures;
 use surus_pure::config::Config;
+use surus_pure::dump::first_failures::FirstFailures;
 use surus_pure::dump::recent::{LogLine, Logs, add_logs};
 use surus_pure::patroni::events;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -61,6 +63,24 @@ pub fn add(dump: &mut Value, config: &Config, gaps: Vec<String>) {
         }
     }
     add_logs(dump, logs);
+}
+
+/// Adds the first failures of lasting faults to a dump that has its logs. `running` has those of a
+/// running daemon, which may have been unable to store them. This call blocks.
+pub fn add_first_failures(dump: &mut Value, config: &Config, running: Option<&FirstFailures>) {
+    // An unchanged list is in the file, which the daemon may not have read yet.
+    if let Some(changed) = running.filter(|it| it.revision() > 0) {
+        return changed.add_to(dump);
+    }
+    let state_dir = config.raft.data_dir.clone();
+    match in_time(move || first_failures::read(&state_dir).context(FIRST_FAILURES)) {
+        Ok(stored) => stored.add_to(dump),
+        Err(problem) => {
+            if let Some(gaps) = dump["logs"]["gaps"].as_array_mut() {
+                gaps.push(format!("could not read the first failures: {problem}").into());
+            }
+        }
+    }
 }
 
 /// Runs `read` on another thread, and gives up if the disk does not respond.

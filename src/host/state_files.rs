@@ -18,6 +18,8 @@ pub(crate) const SOCKET: &str = "ctl.sock";
 pub(crate) const AUDIT: &str = "audit.jsonl";
 /// The daemon's recent log lines, for the dump.
 pub(crate) const RECENT_LOG: &str = "recent.log";
+/// The first failures of lasting faults, for the dump.
+pub(crate) const FIRST_FAILURES: &str = "first-failures.json";
 /// The self-signed certificate and its key.
 pub(crate) const REST_CERTIFICATE: &str = "rest.pem";
 /// The node key, and the Unix time at which it was first observed.

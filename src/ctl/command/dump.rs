@@ -102,6 +102,7 @@ fn local_dump(client: &Client) -> Outcome<Value> {
         add_keys(&mut dump, &complete);
     }
     recent_logs::add(&mut dump, config, Vec::new());
+    recent_logs::add_first_failures(&mut dump, config, None);
     hide_private(&mut dump);
     Ok(dump)
 }

@@ -25,6 +25,7 @@ use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::pooler::Drain;
 use surus_pure::config::Config;
+use surus_pure::dump::first_failures::SERVICE;
 use surus_pure::flow::any::correction::{Correction, Sections, correction, update_proposal};
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::flow::bootstrap::INITDB;
@@ -205,6 +206,9 @@ impl FlowActor {
         self.show_current_flow();
         start_budget(&mut context.flows.borrow_mut()).observe(&self.frame);
         let failure = self.frame.failure();
+        if let Some(failure) = &failure {
+            context.report_failure(SERVICE, failure);
+        }
         self.last_failure = failure.clone().or(self.last_failure.take());
         let directives = self.scheduled(std::mem::take(&mut moved.orders));
         self.log_failure(&moved, &directives, failure.is_some());

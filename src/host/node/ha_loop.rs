@@ -219,7 +219,7 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
         // The next housekeeping pass retries.
         Ok(false) => return,
         Err(problem) => {
-            context.warn_once(&format!("could not apply the configuration: {problem}"));
+            context.warn_of_failure(&format!("could not apply the configuration: {problem}"));
         }
     }
     context.wake.cycle.notify_one();

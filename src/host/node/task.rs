@@ -76,7 +76,7 @@ pub(crate) async fn repeat<T: Task>(context: Rc<NodeContext>) {
 pub(crate) async fn run_once<T: Task>(task: &mut T, context: &Rc<NodeContext>) {
     match during(context, T::SCOPE, task.run(context)).await {
         Some(Ok(())) => {}
-        Some(Err(problem)) => context.warn_once(&problem.to_string()),
+        Some(Err(problem)) => context.warn_of_failure(&problem.to_string()),
         None => task.withdraw(context),
     }
 }

@@ -31,6 +31,7 @@ const MESSAGES: &str = "starting PostgreSQL|database system |received smart|rece
     invalid checkpoint|invalid resource manager|incorrect resource manager|record with incorrect|\
     unexpected pageaddr|could not locate |WAL ends before|hot standby is not possible|\
     could not restore file|archive command |archiving write-ahead log file|could not extend file|\
+    could not create file |\
     could not fsync|could not write to file|could not write to log|could not read block|\
     could not write block|could not create lock file|could not bind|could not create any|\
     could not map anonymous|could not create shared memory|could not create semaphores|\

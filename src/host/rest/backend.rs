@@ -10,6 +10,7 @@ use crate::storage::journal::Reader;
 use surus_pure::cluster::state::command::Outcome;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::NodeConfig;
+use surus_pure::dump::first_failures::FirstFailures;
 use surus_pure::patroni::metrics::storage::DirectorySpace;
 use surus_pure::problem::Problem;
 
@@ -47,6 +48,7 @@ pub(crate) struct Backend {
     config: Arc<RwLock<NodeConfig>>,
     pub(super) proposals: mpsc::Sender<Proposal>,
     files: Arc<Mutex<FileStatus>>,
+    first_failures: Arc<Mutex<FirstFailures>>,
     /// Set once the node has been built.
     pub(crate) journal: Arc<OnceLock<Reader>>,
 }
@@ -55,10 +57,12 @@ impl Backend {
     pub(crate) fn new(handle: Handle, config: NodeConfig) -> (Backend, mpsc::Receiver<Proposal>) {
         let (proposals, receiver) = mpsc::channel(PROPOSALS_MAX);
         let config = Arc::new(RwLock::new(config));
-        (
-            Backend { handle, config, proposals, files: Arc::default(), journal: Arc::default() },
-            receiver,
-        )
+        let (files, first_failures, journal) = Default::default();
+        (Backend { handle, config, proposals, files, first_failures, journal }, receiver)
+    }
+
+    pub(crate) fn first_failures(&self) -> MutexGuard<'_, FirstFailures> {
+        self.first_failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn files(&self) -> MutexGuard<'_, FileStatus> {

@@ -1,6 +1,7 @@
 //! Durable state of a node: the Raft log and the flow journal, both stored in sled.
 pub mod decommission;
 pub mod durable;
+pub(crate) mod first_failures;
 pub mod journal;
 pub mod load;
 pub mod offline_dump;

@@ -4,6 +4,7 @@
 //! hides all that is not known to be harmless. [`timeline`] merges several dumps.
 use serde_json::{Value, json};
 
+pub mod first_failures;
 pub mod problems;
 pub mod publish;
 pub mod recent;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
-use super::timeline::Entry;
+use super::timeline::{Entry, FIRST_FAILURE};
 use crate::patroni::events::time;
 
 /// The number of problems of each severity in the list.
@@ -59,13 +59,24 @@ impl Problems {
 }
 
 /// Returns the words that do not begin with a digit.
-fn words(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn words(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| !c.is_alphanumeric() && !"/-".contains(c));
     words.filter(|word| word.starts_with(|c: char| !c.is_numeric()))
 }
 
-/// Returns the list as a paragraph of text, which is empty if nothing has failed.
+/// Returns the list and the first failures of lasting faults as paragraphs of text. The text is
+/// empty if nothing has failed.
 pub fn text(entries: &[Entry]) -> String {
+    errors_and_warnings(entries) + &lasting_faults(entries)
+}
+
+fn lasting_faults(entries: &[Entry]) -> String {
+    let failures = entries.iter().filter(|entry| entry.source == FIRST_FAILURE);
+    let lines: String = failures.map(|entry| format!("  {entry}\n")).collect();
+    if lines.is_empty() { lines } else { format!("Lasting faults\n{lines}\n") }
+}
+
+fn errors_and_warnings(entries: &[Entry]) -> String {
     let Problems { listed, omitted } = Problems::of(entries);
     if listed.is_empty() {
         return String::new();

@@ -8,6 +8,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::first_failures::excerpt::{Excerpt, FIELD};
 use super::recent::{LogLine, Logs, Severity, event_key};
 use crate::cluster::state::{ClusterState, Decision};
 use crate::patroni::events;
@@ -17,6 +18,10 @@ use crate::replay::history::{History, Transition};
 /// The names of the two logs.
 const DAEMON: &str = "surus";
 const SERVER: &str = "postgresql";
+/// The source of the entry for the first occurrence of an error in a lasting fault.
+pub(super) const FIRST_FAILURE: &str = "first failure";
+const ONLY_EXCERPTS: &str = "the retries of a lasting fault have displaced older transitions, \
+                             except those around its first failures";
 /// The interval in which the members log the same entry of the Raft log.
 const SAME_ENTRY_MS: i64 = 2000;
 const NO_LOGS: &str = "the dump has no logs and may lack earlier transitions, because an older \
@@ -64,6 +69,8 @@ pub struct Timeline {
     lines: Vec<(String, &'static str, LogLine)>,
     /// The severity with which the members have logged each event.
     severities: BTreeMap<String, Severity>,
+    /// The first failures of lasting faults, by member, time and text.
+    failures: BTreeMap<[String; 3], Entry>,
     /// What each dumped member's history lacks.
     gaps: BTreeMap<String, BTreeSet<String>>,
     /// The reason why `surus dump --all` got no dump, by member.
@@ -99,9 +106,39 @@ impl Timeline {
             for (log, lines) in [(DAEMON, logs.surus), (SERVER, logs.postgresql)] {
                 self.lines.extend(lines.into_iter().map(|line| (node.to_owned(), log, line)));
             }
+            self.add_first_failures(node, &dump[FIELD])?;
         }
         self.clusters.sort_by_key(|cluster| std::cmp::Reverse(cluster.applied));
         self.lines.sort_by_cached_key(|(_, _, line)| events::time(&line.at));
+        Ok(())
+    }
+
+    /// Adds the first failures of `node`, and the history around them that its dump otherwise lacks.
+    fn add_first_failures(&mut self, node: &str, field: &Value) -> Result<(), Problem> {
+        let gaps = self.gaps.entry(node.to_owned()).or_default();
+        let excerpts = Option::<Vec<Excerpt>>::deserialize(field).unwrap_or_else(|error| {
+            gaps.insert(format!("could not read the first failures: {error}"));
+            None
+        });
+        let transitions = self.history.transitions.len();
+        for excerpt in excerpts.into_iter().flatten() {
+            self.history.add_file(&excerpt.as_dump(node))?;
+            let Excerpt { failure: LogLine { at, text, .. }, ended_by, surus, postgresql, .. } =
+                excerpt;
+            for (log, lines) in [(DAEMON, surus), (SERVER, postgresql)] {
+                self.lines.extend(lines.into_iter().map(|line| (node.to_owned(), log, line)));
+            }
+            let key = [node.to_owned(), at.clone(), text.clone()];
+            let (members, source) = (vec![node.to_owned()], FIRST_FAILURE.into());
+            let new = Entry { at, members, source, text, ..Entry::default() };
+            let entry = self.failures.entry(key).or_insert(new);
+            if let Some(at) = ended_by {
+                entry.details = vec![format!("the fault had ended by {at}")];
+            }
+        }
+        if self.history.transitions.len() > transitions {
+            gaps.insert(ONLY_EXCERPTS.into());
+        }
         Ok(())
     }
 
@@ -110,6 +147,7 @@ impl Timeline {
         let mut entries = self.cluster_entries();
         entries.extend(self.history.transitions.iter().enumerate().map(transition));
         entries.extend(self.log_entries());
+        entries.extend(self.failures.values().cloned());
         entries.sort_by_cached_key(|entry| events::time(&entry.at));
         entries
     }

@@ -1,13 +1,17 @@
-//! Truncates PostgreSQL's log file, so that it does not fill the disk of the Raft log.
+//! Truncates PostgreSQL's log file, so that it does not fill the disk of the Raft log. Also saves
+//! the first failures of lasting faults, which the bounded logs and journal would lose.
 use std::rc::Rc;
 
+use super::first_failures::Keeper;
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use surus_pure::problem::Problem;
 
 #[derive(Default)]
-pub(crate) struct LogSize;
+pub(crate) struct LogSize {
+    first_failures: Keeper,
+}
 
 impl Task for LogSize {
     const SCOPE: Scope = Scope::Always;
@@ -19,7 +23,8 @@ impl Task for LogSize {
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let server = context.server()?;
-        blocking(move || server.truncate_log()).await?
+        let truncated = blocking(move || server.truncate_log()).await?;
+        self.first_failures.run(context).await.and(truncated)
     }
 }
 
@@ -33,7 +38,7 @@ mod tests {
         let node = FakeNode::new("");
         let log = node.context.server().expect("the node has a server").log_path();
         std::fs::File::create(&log).and_then(|file| file.set_len(1 << 30)).expect("a sparse file");
-        assert_eq!(LogSize.run(&node.context).await, Ok(()));
+        assert_eq!(LogSize::default().run(&node.context).await, Ok(()));
         assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);
     }
 }

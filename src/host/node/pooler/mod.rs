@@ -133,7 +133,7 @@ impl Task {
         if let Err(problem) = &result {
             self.state.console = None;
             self.driver.forget();
-            context.warn_once(&problem.to_string());
+            context.warn_of_failure(&problem.to_string());
         }
         self.state.health.problem =
             result.err().map(String::from).or(self.state.inspected_problem.clone());

@@ -49,7 +49,7 @@ impl<C: Check> Runner<C> {
 pub(crate) async fn run_once<C: Check>(check: &mut C, context: &Rc<NodeContext>) {
     match during(context, C::SCOPE, check.run(context)).await {
         Some(Ok(())) => {}
-        Some(Err(problem)) => context.warn_once(&problem.to_string()),
+        Some(Err(problem)) => context.warn_of_failure(&problem.to_string()),
         None => check.withdraw(context),
     }
 }

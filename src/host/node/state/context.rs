@@ -19,6 +19,7 @@ use crate::config::local_member::{local_host, member_of};
 use crate::consensus::{Consensus, CoreInput, SetMember};
 use crate::guard::Guard;
 use crate::guard::deadline::SharedDeadline;
+use crate::node::state::failures::moment;
 use crate::node::state::local::{CopyOutput, LocalState};
 use crate::node::state::method_history::TriedMethods;
 use crate::os::clock;
@@ -306,6 +307,19 @@ impl NodeContext {
             tracing::warn!("{message}");
         }
         seen.warned = message.to_owned();
+    }
+
+    /// Reports an error that is kept for dumps if `subject` continues to fail.
+    pub(crate) fn report_failure(&self, subject: &str, error: &str) {
+        self.rest.backend.first_failures().report(subject, error, moment());
+    }
+
+    /// Like [`NodeContext::warn_once`], for failed work that is repeated until it succeeds. The
+    /// message begins with what has failed, followed by a colon and the cause.
+    pub(crate) fn warn_of_failure(&self, message: &str) {
+        let action = message.split(": ").next().unwrap_or(message);
+        self.report_failure(&action.replace(char::is_numeric, ""), message);
+        self.warn_once(message);
     }
 
     /// Like [`NodeContext::warn_once`], for a failed query that is repeated later. A stop of

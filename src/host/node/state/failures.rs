@@ -1,13 +1,20 @@
 //! Remembers why PostgreSQL last crashed, failed to start or failed to stream, for `doctor`.
+use crate::os::clock;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::sync::confirmation::Confirmations;
 use surus_pure::doctor::Finding;
+use surus_pure::dump::first_failures::Moment;
 use surus_pure::node::source_check::fault::Reported;
 
 /// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
 /// crash loop can be healthy for a moment after each start.
 pub(crate) const CRASH_MEMORY_MS: Millis = 60_000;
+
+/// Returns the current time, for the first failures of lasting faults.
+pub(crate) fn moment() -> Moment {
+    Moment { ms: clock::now(), wall: clock::wall() }
+}
 
 /// The recent failures of the local PostgreSQL.
 #[derive(Debug, Default)]

@@ -21,6 +21,7 @@ pub(in crate::rest) async fn with_history(backend: &Backend) -> Reply {
     let turn = ONE_AT_A_TIME.acquire().await;
     let mut value = collect_dump(&backend.handle).await;
     let (config, journal) = (backend.config(), backend.journal.get().cloned().unwrap_or_default());
+    let first_failures = backend.first_failures().clone();
     let complete = move || {
         let _turn = turn;
         dump::add_keys(&mut value, &config);
@@ -31,6 +32,7 @@ pub(in crate::rest) async fn with_history(backend: &Backend) -> Reply {
             Err(problem) => gaps.push(format!("the journal is not included: {problem}")),
         }
         recent_logs::add(&mut value, &config, gaps);
+        recent_logs::add_first_failures(&mut value, &config, Some(&first_failures));
         publish::hide_private(&mut value);
         Reply::json(200, &value)
     };

@@ -14,6 +14,7 @@ use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::state::command::Command;
+use surus_pure::dump::first_failures::SERVICE;
 use surus_pure::problem::{Problem, ResultExt};
 use surus_pure::why::milestones::note_crash;
 
@@ -91,6 +92,7 @@ impl Task for CrashCheck {
 fn report(context: &NodeContext, what: &str, at: String) {
     let message = format!("PostgreSQL {what}");
     tracing::warn!("{message}");
+    context.report_failure(SERVICE, &message);
     context.rest.backend.files().crashes += 1;
     let event = note_crash(&context.config().name, what, at);
     let failures = &mut context.seen.borrow_mut().server.failures;
@@ -142,6 +144,7 @@ pub(super) async fn report_internal_restart(context: Rc<NodeContext>) {
     if is_starting() && !context.view().cluster.is_paused() {
         let message = format!("PostgreSQL has stopped accepting connections{reason}");
         tracing::warn!("{message}");
+        context.report_failure(SERVICE, &message);
         context.seen.borrow_mut().server.failures.record_crash(message);
     }
 }
