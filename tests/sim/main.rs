@@ -13,6 +13,7 @@ mod health;
 mod linearizability;
 mod long_recovery;
 mod long_steps;
+mod manual;
 mod operations;
 mod repairs;
 mod replay;

@@ -100,7 +100,7 @@ pub(crate) fn is_impaired(host: &Host, now: Millis) -> bool {
         || now < host.restore_hangs_until.max(host.end_command_hangs_until)
         || host.ailment.is_some()
         || blocking::is_blocked(host);
-    let will_fail = host.operations_to_fail > 0;
+    let will_fail = host.fails_operations(now);
     let is_late = now < host.port_taken_until.max(host.replay_delayed_until) || host.held_back > 0;
     let is_stalled = host.frozen || host.disk.stuck;
     let is_odd = host.postgres.removed || host.postgres.is_manually_promoted();

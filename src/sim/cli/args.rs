@@ -7,6 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
+use crate::fault::RENAMED;
 use crate::fault::random::{ADDED_KINDS, BASIC_KINDS, ROLLOUT_KINDS};
 use crate::plan::Plan;
 use crate::plan::cutover::CUTOVER_KINDS;
@@ -88,10 +89,6 @@ pub fn duration(text: &str) -> Result<Duration, Problem> {
     parsed
         .ok_or_else(|| problem!("`{text}` is not a duration; use a form such as 90s, 10m or 1h30m"))
 }
-
-/// Fault names of Surus 0.1.0, each with its current name.
-const RENAMED: [(&str, &str); 2] =
-    [("fail_deeds", "fail_operations"), ("hang_deeds", "hang_operations")];
 
 fn kinds() -> impl TypedValueParser<Value = String> {
     let current = BASIC_KINDS

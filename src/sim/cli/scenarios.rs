@@ -6,7 +6,7 @@ use super::args::SimArgs;
 use super::output::{AGAIN, print_coverage, print_line, write_history_with_schedule};
 use crate::input_file::{TEXT_BYTES_MAX, read_limited};
 use crate::plan::Plan;
-use crate::plan::scenario::Scenario;
+use crate::plan::scenario::story::Story;
 use crate::plan::schedule::Schedule;
 use crate::runner::coverage::CoveredStep;
 use crate::runner::run::Summary;
@@ -36,11 +36,8 @@ pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
 pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     let files = files(path).map_err(|error| problem!("{}: {error}", path.display()))?;
     let plan = |file: &PathBuf| match read(file)? {
-        (scenario, schedule) if schedule.is_empty() => Ok(scenario.plan),
-        _ => Err(problem!(
-            "{}: `cutovers`, `long_steps`, `revert` and `environment` cannot be varied",
-            file.display()
-        )),
+        story if story.schedule.is_empty() => Ok(story.plan),
+        _ => Err(problem!("{}: {} cannot be varied", file.display(), Schedule::KEYS)),
     };
     let plans: Vec<Plan> = files.iter().map(plan).collect::<Result<_, _>>()?;
     match plans.is_empty() {
@@ -49,7 +46,7 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     }
 }
 
-fn read(file: &Path) -> Result<(Scenario, Schedule), Problem> {
+fn read(file: &Path) -> Result<Story, Problem> {
     let bytes = read_limited(file, TEXT_BYTES_MAX).map_err(|error| problem!("{error}"));
     let scenario = bytes.and_then(|bytes| parse(&file.display().to_string(), &decode(&bytes)?));
     scenario.map_err(|error| problem!("{}: {error}", file.display()))
@@ -57,13 +54,13 @@ fn read(file: &Path) -> Result<(Scenario, Schedule), Problem> {
 
 /// Parses the scenario in the file `name` and prints its warnings. An error also names the first
 /// invisible character, which may be its cause.
-fn parse(name: &str, text: &str) -> Result<(Scenario, Schedule), Problem> {
+fn parse(name: &str, text: &str) -> Result<Story, Problem> {
     let (repaired, warning) = repair_indentation(name, text).unzip();
     if let Some(warning) = warning {
         eprintln!("warning: {warning}");
     }
     let (text, mut warnings) = (repaired.as_deref().unwrap_or(text), Vec::new());
-    let parsed = Scenario::parse_with_warnings(text, &mut warnings);
+    let parsed = Story::parse(text, &mut warnings);
     for warning in warnings {
         eprintln!("warning: {name}: {warning}");
     }
@@ -88,7 +85,7 @@ fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>) -> i32 {
-    let (scenario, schedule) = match read(file) {
+    let story = match read(file) {
         Ok(parsed) => parsed,
         Err(error) => {
             eprintln!("{error}");
@@ -97,16 +94,21 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>)
     };
     let again = format!("surus sim --scenario {}", file.display());
     AGAIN.set(Some(again.clone()));
-    write_history_with_schedule(scenario.plan.clone(), &schedule, args);
-    match scenario.run_with_schedule(&schedule, args.verbose) {
+    write_history_with_schedule(story.plan.clone(), &story.schedule, args);
+    let mut warnings = Vec::new();
+    let outcome = story.run(args.verbose, &mut warnings);
+    for warning in warnings {
+        eprintln!("warning: {}: {warning}", file.display());
+    }
+    match outcome {
         Ok(summary) => {
-            print_line!("{}: {}", scenario.title, format_summary(&summary));
+            print_line!("{}: {}", story.title, format_summary(&summary));
             walked.extend(summary.edges);
             0
         }
         Err(mut failure) => {
             failure.again = again;
-            print_line!("{}:\n{failure}", scenario.title);
+            print_line!("{}:\n{failure}", story.title);
             1
         }
     }

@@ -17,6 +17,7 @@ use crate::model::power_loss::Outages;
 use crate::model::remote_hosts::RemoteHosts;
 use crate::model::retention::Retention;
 use crate::model::stalls::Stalls;
+use crate::model::step_fault::StepFault;
 use crate::plan::Plan;
 use crate::plan::environment::Environment;
 use crate::plan::long_steps::{Kind, LongStep};
@@ -45,6 +46,10 @@ pub struct Context {
     pub(crate) faulted_at: Millis,
     /// True once all faults have ended.
     pub healed: bool,
+    /// The real time in ms just after the last expectation of a story, or 0 if there is none.
+    pub(crate) expects_until: Millis,
+    /// The faults of named steps that have begun.
+    pub(crate) step_faults: Vec<StepFault>,
     /// Whether every log line is printed immediately.
     pub verbose: bool,
     /// The hosts that have lost power without closing their connections.
@@ -74,6 +79,8 @@ impl Context {
             last_fault: None,
             faulted_at: 0,
             healed: false,
+            expects_until: 0,
+            step_faults: Vec::new(),
             verbose: false,
             outages: Outages::default(),
             long_steps: LongSteps::default(),
@@ -97,6 +104,22 @@ impl Context {
             },
             plan,
         }
+    }
+
+    /// Returns true while a story has an expectation left. Until then, the simulated operator and
+    /// the other site do only what the story contains.
+    pub(crate) fn has_expectations(&self) -> bool {
+        self.now < self.expects_until
+    }
+
+    /// Returns the real time in ms at which all faults have ended and no expectation is left.
+    pub(crate) fn story_ends_at(&self) -> Millis {
+        self.plan.heal_at.max(self.expects_until)
+    }
+
+    /// Returns true once all faults have ended and no expectation is left.
+    pub(crate) fn story_has_ended(&self) -> bool {
+        self.healed && !self.has_expectations()
     }
 
     /// Returns the time of the next event in ms, or the maximum time if there is none.

@@ -6,147 +6,186 @@ use super::model::disk::JournalFate;
 use super::plan::config_changes::Settings;
 use surus_pure::cluster::Millis;
 
+pub mod added;
+pub mod flow_state;
 pub mod random;
 mod tag;
 mod target;
 mod text;
 
 pub use tag::Tag;
-pub use target::Target;
+pub use target::{Members, Target};
+
+/// Fault names of Surus 0.1.0, each with its current name.
+pub(crate) const RENAMED: [(&str, &str); 2] =
+    [("fail_deeds", "fail_operations"), ("hang_deeds", "hang_operations")];
 
 /// One fault, named as in scenario files. Times are in ms of real time. A fault with a duration is
 /// followed by another fault that ends it.
+///
+/// The first paragraph of each variant's comment is its entry in `docs/reference/faults.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 // The aliases are the names of Surus 0.1.0. rustfmt would spread each variant over several lines.
 #[rustfmt::skip]
 pub enum Fault {
-    /// The daemon is killed with SIGKILL and restarted later.
+    /// The daemon is killed, and restarts after `back_ms`.
     KillDaemon { #[serde(alias = "whom")] target: Target, back_ms: Millis },
-    /// The daemon receives SIGSTOP, and SIGCONT later.
+    /// The daemon is frozen by SIGSTOP.
     Freeze { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The daemon receives SIGCONT.
+    /// Ends `freeze`.
     Thaw { node: usize },
     /// The host loses power.
     PowerCut { #[serde(alias = "whom")] target: Target, ms: Millis },
+    /// Ends `power_cut`.
     PowerBack { node: usize },
+    /// PostgreSQL is killed.
     KillPostgres { #[serde(alias = "whom")] target: Target },
-    /// All messages from `from` to `to` are dropped.
+    /// Messages in one direction are dropped.
     CutOneWay { from: usize, to: usize, ms: Millis },
-    /// All messages to and from the host are dropped.
+    /// All links of the host fail.
     Isolate { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// All links of the host are restored.
+    /// Ends `isolate` and `cut_one_way`.
     MendNode { node: usize },
     /// Disk writes block.
     StickDisk { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// Disk writes resume.
+    /// Ends `stick_disk`.
     Unstick { node: usize },
-    /// The next journal write has the given fate.
+    /// The next journal write `refuses`, or the daemon `dies_before` or `dies_after` it.
     Journal { #[serde(alias = "whom")] target: Target, fate: JournalFate },
+    /// The operator requests a switchover.
     Switchover,
-    /// The operator requests a failover to this member, or a switchover after `in_ms` (0 for now).
+    /// The operator requests a failover to the target, or a switchover after `in_ms`.
     Order { target: Target, failover: bool, in_ms: Millis },
-    /// The operator changes settings.
+    /// The operator changes dynamic settings, such as `{ttl: 20}`.
     Patch(Settings),
-    /// The operator changes the tag in a node's configuration file and reloads it.
+    /// The operator sets a tag, such as `nofailover`, or `nothing`.
     Tag { target: Target, tag: Tag },
-    /// The operator pauses the cluster and resumes it later.
+    /// The operator pauses the cluster.
     Pause { ms: Millis },
-    /// The operator resumes the cluster, retrying until it succeeds.
+    /// Ends `pause`, with a failover if a second primary must lead first.
     Resume,
-    /// The operator promotes a standby manually (`pg_ctl promote`), which happens only during a
-    /// pause. If the target is the leader, the next node is promoted instead.
+    /// During a pause, the operator runs `pg_ctl promote`.
+    ///
+    /// If the target is the leader, the next node is promoted instead.
     PromoteByHand { target: Target },
-    /// The operator manually starts (`pg_ctl start`) a PostgreSQL that exited during the pause, in
-    /// its previous role.
+    /// During a pause, the operator runs `pg_ctl start`.
+    ///
+    /// The server must have exited during the pause, and starts in its previous role.
     StartByHand { target: Target },
-    /// During a pause, the operator stops PostgreSQL on the leader, declares the leader down and
-    /// requests a failover to this member. Only scenario files use this fault.
+    /// During a pause, the operator declares the leader down and fails over to the target.
+    ///
+    /// Only scenario files use this fault.
     ReplaceLeader { target: Target },
-    /// The operator stops the daemon and starts it again later.
+    /// The operator stops the daemon.
     Stop { #[serde(alias = "whom")] target: Target, ms: Millis },
+    /// Ends `stop`.
     Start { node: usize },
     /// The other site is unreachable.
     RemoteDown { ms: Millis },
     /// A different cluster responds at the other site's address.
     RemoteReplaced { ms: Millis },
-    /// The other site is reachable again.
+    /// Ends `remote_down` and `remote_replaced`.
     RemoteBack,
-    /// Standbys receive no WAL for a while; everything else continues.
+    /// No standby receives WAL.
     StallStreams { ms: Millis },
-    /// The `standby_cluster` section is removed by mistake and restored later.
+    /// `standby_cluster` is removed by mistake.
     SectionSlips { ms: Millis },
-    /// The `standby_cluster` section is restored.
+    /// Ends `section_slips`.
     SectionBack,
-    /// The two sites swap roles, and swap back later.
+    /// The sites swap roles. A `peer_cluster` also takes over if this site is lost meanwhile.
     SitesChange { ms: Millis },
-    /// The data directory is lost and PostgreSQL dies. Only scenario files use this fault, because
-    /// it loses acknowledged commits unless another copy has them.
+    /// The data directory is lost, and PostgreSQL dies.
+    ///
+    /// Only scenario files use this fault, because it can lose acknowledged commits.
     LoseData { #[serde(alias = "whom")] target: Target },
-    /// PostgreSQL dies, and its data directory is moved away for a while. Only in scenario files.
+    /// PostgreSQL dies, and its data directory is moved away.
+    ///
+    /// Only scenario files use this fault.
     MoveData { target: Target, ms: Millis },
-    /// The data directory is moved back, unless other data has replaced it.
+    /// Ends `move_data`.
+    ///
+    /// It does nothing if other data has replaced the directory.
     PutDataBack { node: usize },
+    /// The operator runs `reinit`, with a delta copy on odd-numbered members.
     Reinitialize { #[serde(alias = "whom")] target: Target },
+    /// The operator cancels a replica build.
     CancelBuild { #[serde(alias = "whom")] target: Target },
+    /// The operator restarts PostgreSQL.
     Restart { #[serde(alias = "whom")] target: Target },
-    /// Another process takes PostgreSQL's port as soon as it is free, so every start fails. Only
-    /// scenario files use this fault.
+    /// Another process takes PostgreSQL's port once it is free.
+    ///
+    /// Only scenario files use this fault.
     TakePort { target: Target, ms: Millis },
-    /// Replay is delayed: a standby that starts in this period reports only part of its WAL and
-    /// does not stream. Only scenario files use this fault.
+    /// A starting standby replays only part of its WAL.
+    ///
+    /// It does not stream in this period. Only scenario files use this fault.
     DelayReplay { target: Target, ms: Millis },
-    /// The next `count` operations that the node starts fail immediately.
+    /// The next `count` steps fail.
     #[serde(alias = "fail_deeds")]
     FailOperations { #[serde(alias = "whom")] target: Target, count: u64 },
-    /// The next `count` operations that the node starts hang for up to 90 seconds.
+    /// The next `count` steps hang for up to 90 s.
     #[serde(alias = "hang_deeds")]
     HangOperations { #[serde(alias = "whom")] target: Target, count: u64 },
-    /// The data directory is removed under a running server, which keeps running for a while.
+    /// The data directory is removed under the running server.
     RemoveData { #[serde(alias = "whom")] target: Target },
-    /// The entire host is suspended.
+    /// The host is suspended.
     Sleep { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The suspended host resumes.
+    /// Ends `sleep`.
     Wake { node: usize },
-    /// The state directory is lost, including the Raft log, the cluster formation record and the
-    /// journal. The daemon restarts later.
+    /// The state directory is lost, and the daemon restarts.
     WipeState { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The host is replaced by a new one without state or data.
+    /// An empty host replaces the host.
     Replace { #[serde(alias = "whom")] target: Target, ms: Millis },
-    /// The host is lost permanently, and the operator removes the member. Much later a new host
-    /// without state or data joins under the same name. Only scenario files use this fault.
+    /// Like `replace`, but the operator also removes the member.
+    ///
+    /// Only scenario files use this fault.
     RemoveMember { target: Target, ms: Millis },
-    /// The operator requests the member's removal, retrying until it succeeds.
+    /// Continues `remove_member`.
+    ///
+    /// The request is repeated until it succeeds.
     OrderRemoval { by: usize, id: u64 },
-    /// The data directory contains a foreign cluster, which may be running.
+    /// A foreign cluster replaces the data, and may be running.
     Stranger { #[serde(alias = "whom")] target: Target, runs: bool },
-    /// The other site is promoted by mistake while this site is the primary.
+    /// During `sites_change`, the other site is promoted by mistake.
     BothSitesWrite,
-    /// The host is first powered on after `ms`. This fault occurs at the start of a scenario.
+    /// The host boots late; use it at time 0.
     ComesLate { node: usize, ms: Millis },
-    /// The operator removes a member that keeps running, as a node outside the operator's control
-    /// would. Later its state directory is moved aside, and `ms` after that it joins again.
-    /// Generated only on request.
+    /// The operator removes a running member, which later joins again.
+    ///
+    /// Its state directory is moved aside `ms` before that. Generated only on request.
     RemoveAlive { target: Target, ms: Millis },
-    /// The daemon gets a new Raft address, which the other members cannot discover automatically.
+    /// The daemon gets a new Raft address, which the operator announces.
+    ///
     /// Generated only on request.
     MoveNode { target: Target },
+    /// Continues `move_node`.
+    ///
     /// The operator gives the other members the new address until the Raft log records it.
     MemberMoved { node: usize },
-    /// The operator starts a rolling restart, or continues a halted one. Generated only on request.
+    /// The operator starts or continues a rolling restart.
+    ///
+    /// Generated only on request.
     RollingRestart { #[serde(default)] in_place: bool, #[serde(default)] switch_back: bool },
+    /// The operator cancels the rolling restart.
     CancelRollingRestart,
-    /// Every run of restore_command that starts in this period never returns, even after the other
-    /// faults have ended. Only scenario files use this fault.
+    /// Each `restore_command` that starts in this period never returns.
+    ///
+    /// That holds even after the other faults have ended. Only scenario files use this fault.
     HangRestoreCommand { target: Target, ms: Millis },
-    /// Like [`Fault::HangRestoreCommand`], for recovery_end_command.
+    /// Like `hang_restore_command`, for `recovery_end_command`.
     HangRecoveryEndCommand { target: Target, ms: Millis },
-    /// A running standby learns that the primary's `max_connections` exceeds its own, and pauses
-    /// replay. Only scenario files use this fault.
+    /// A standby pauses replay because the primary has a higher `max_connections`.
+    ///
+    /// Only scenario files use this fault.
     ExceedLimits { target: Target },
-    /// All hosts in the target's site lose power. Generated only for a cluster with sites.
+    /// All hosts in the target's site lose power.
+    ///
+    /// Generated only for a cluster with sites.
     LoseSite { target: Target, ms: Millis },
-    /// The operator requests a switchover to the target's site. Generated like `LoseSite`.
+    /// The operator requests a switchover to the target's site.
+    ///
+    /// Generated only for a cluster with sites.
     SwitchToSite { target: Target },
 }
 

@@ -64,3 +64,37 @@ impl From<Target> for String {
         }
     }
 }
+
+/// The members to which a step's fault or an expected state applies. A role is looked up at each
+/// use, because the member that will initialize the cluster is not known in advance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub enum Members {
+    Any,
+    One(Target),
+}
+
+impl std::fmt::Display for Members {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Members::Any => f.write_str("any member"),
+            Members::One(target) => write!(f, "{target}"),
+        }
+    }
+}
+
+impl TryFrom<String> for Members {
+    type Error = Problem;
+
+    fn try_from(text: String) -> Result<Members, Problem> {
+        if text == "any" {
+            return Ok(Members::Any);
+        }
+        Target::try_from(text.clone()).map(Members::One).map_err(|_| {
+            problem!(
+                "`{text}` is not a valid target; use any, leader, arbiter, or a node name such as \
+                 n0, n1, …"
+            )
+        })
+    }
+}

@@ -1,4 +1,5 @@
-//! An operator who follows a schedule of restores and major upgrades, and ends every operation.
+//! An operator who follows a schedule of restores and major upgrades, and ends every operation
+//! once no expectation is left.
 use std::collections::VecDeque;
 
 use surus_pure::cluster::Millis;
@@ -11,9 +12,9 @@ use crate::plan::cutover::{Request, Scheduled};
 
 /// The interval at which a request without a visible effect is repeated, in ms.
 const REPEAT_MS: Millis = 500;
-/// The time after the last fault or long step, in ms, at which the operator drops all requests.
+/// The time after the story and the last long step, in ms, at which all requests are dropped.
 const PATIENCE_MS: Millis = 30_000;
-/// The time after the last fault or long step, in ms, by which the operation must have ended.
+/// The time after the story and the last long step, in ms, by which the operation must have ended.
 const END_MS_MAX: Millis = 140_000;
 
 /// What the operator does about a request in the current stage.
@@ -43,18 +44,19 @@ impl Operator {
     /// # Errors
     /// Returns a violation if an operation does not end after the faults.
     pub(crate) fn act(&mut self, world: &mut World) -> Result<bool, Violation> {
-        let (now, heal_at) =
-            (world.now(), world.ctx.plan.heal_at.max(world.ctx.long_steps.busy_at));
-        if now > heal_at + PATIENCE_MS {
+        let now = world.now();
+        let calm_at = world.ctx.story_ends_at().max(world.ctx.long_steps.busy_at);
+        if now > calm_at.saturating_add(PATIENCE_MS) {
             self.pending.clear();
         }
         let record = world.checks.state.as_ref().and_then(|state| state.cutover());
         let reaction = match (self.pending.front(), record.filter(|it| it.is_active())) {
             (None, None) => return Ok(true),
-            (None, Some(record)) if now > heal_at + END_MS_MAX => {
+            (None, Some(record)) if now > calm_at.saturating_add(END_MS_MAX) => {
                 let what = format!("the cutover stays in the stage {:?}", record.stage);
                 return Err(Violation { promise: "P5", what });
             }
+            (None, Some(_)) if world.ctx.has_expectations() => Reaction::Wait,
             (None, Some(record)) => conclude(record),
             (Some(next), _) if now < next.at_ms => Reaction::Wait,
             (Some(next), _) => self.react(next.request, record),

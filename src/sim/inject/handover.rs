@@ -2,7 +2,8 @@
 //! `promote-cluster`. If this site loses its primary and its majority in a power failure, the
 //! operator promotes the other site.
 //!
-//! A handover continues after the faults have ended. A last one then makes this site the primary.
+//! A handover continues after the faults have ended. After the story, a last one makes this site
+//! the primary.
 use serde_json::json;
 
 use crate::check::liveness::second_site;
@@ -77,6 +78,7 @@ pub(super) fn proceed(world: &mut World) {
     match world.remote.change {
         RoleSwap::None => follow_other_site(world),
         RoleSwap::Leaving(until) => promote_this_site(world, until),
+        RoleSwap::Away(FOREVER) if world.ctx.has_expectations() => {}
         RoleSwap::Away(_) if is_lost => {
             world.ctx.handover.takeover = Some(world.checks.epoch);
             world.ctx.handover.has_later_failover = false;
@@ -125,7 +127,7 @@ fn follow_other_site(world: &mut World) {
     if world.remote.by_mistake || world.ctx.handover.takeover.is_some() {
         demote_this_site(world);
     }
-    let follows = world.ctx.healed && second_site::follows(world);
+    let follows = world.ctx.story_has_ended() && second_site::follows(world);
     let settles = world.ctx.plan.seed.is_multiple_of(SETTLES_ONE_IN);
     let wait_ms = if settles { 3 * SETTLES_MS / 2 } else { 0 };
     if world.checks.duration_of("all members follow the other site", follows, now) > wait_ms {

@@ -210,11 +210,15 @@ pub fn schedule_check(ctx: &mut Context) {
     ctx.after(CHECKS_AFTER_MS, Event::OperatorChecks);
 }
 
-/// Performs the operator's manual actions: moves foreign data aside and accepts data loss.
+/// Performs the operator's manual actions: ends a pause and, once no expectation is left, moves
+/// foreign data aside and accepts data loss.
 pub fn check(world: &mut World) {
     world.ctx.after(CHECKS_AFTER_MS / 2, Event::OperatorChecks);
     // A requested pause may have taken effect only after the resume was requested.
     resume(world);
+    if world.ctx.has_expectations() {
+        return;
+    }
     for host in world.hosts.iter_mut().filter(|host| host.state() == Some(State::Blocked)) {
         world.ctx.log(host.at, "the operator moves the data aside");
         host.end_postgres(false, &mut world.ctx);

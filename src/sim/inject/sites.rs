@@ -6,9 +6,11 @@
 //! of [`handover`] instead.
 use super::handover;
 use super::operator::{remove_section, write_section};
+use crate::engine::context::NO_NODE;
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
 use crate::fault::Fault;
+use crate::model::handover::FOREVER;
 use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
 use crate::postgres::archiver;
@@ -90,26 +92,52 @@ fn archive_remote(world: &mut World) {
 }
 
 /// Ends an outage of the other site. After every second outage, the site has failed over and lost
-/// up to 40 of its last records, which this site may have received. It loses no archived record of
-/// a site that follows only the archive, because only an operator could repair that site.
+/// up to 40 of its last records. A story with an expectation left must contain that failover.
 pub(super) fn remote_returns(world: &mut World) {
+    let (remote, ctx) = (&mut world.remote, &world.ctx);
+    let fails_over =
+        !remote.up && !ctx.healed && !ctx.has_expectations() && ctx.now.is_multiple_of(2);
+    (remote.up, remote.replaced) = (true, false);
+    if fails_over {
+        fail_over_remote(world, (world.ctx.now / 2 % 41) as usize);
+    }
+}
+
+/// Lets the other site lose its last `lost` records, which this site may have received. It loses no
+/// archived record of a site that follows only the archive, because only an operator could repair
+/// that site.
+pub(super) fn fail_over_remote(world: &mut World, lost: usize) {
     let remote = &mut world.remote;
     let is_standby = world.ctx.environment.other_site.is_some_and(|site| site.is_standby_cluster);
     let has_primary =
         remote.writable && remote.change == RoleSwap::None && !remote.by_mistake && !is_standby;
-    let fails_over =
-        !remote.up && has_primary && !world.ctx.healed && world.ctx.now.is_multiple_of(2);
-    (remote.up, remote.replaced) = (true, false);
-    if fails_over {
-        let (timeline, lost) = (remote.wal.timeline(), (world.ctx.now / 2 % 41) as usize);
-        let mut kept = remote.wal.len().saturating_sub(lost).max(remote.wal.start_of(timeline) + 1);
-        if world.ctx.plan.follows_only_archive() {
-            kept = kept.max(world.ctx.archives.remote_wal.len());
-        }
-        remote.wal.truncate(kept);
-        promote_remote(world, timeline + 1, &format!("after {kept} records, in a failover"));
-        world.client.protect_nothing();
+    if !world.ctx.plan.standby || !has_primary {
+        return;
     }
+    let timeline = remote.wal.timeline();
+    let mut kept = remote.wal.len().saturating_sub(lost).max(remote.wal.start_of(timeline) + 1);
+    if world.ctx.plan.follows_only_archive() {
+        kept = kept.max(world.ctx.archives.remote_wal.len());
+    }
+    remote.wal.truncate(kept);
+    promote_remote(world, timeline + 1, &format!("after {kept} records, in a failover"));
+    world.client.protect_nothing();
+}
+
+/// Ends the writes of the other site permanently, and promotes this cluster. A reachable peer hands
+/// over with a token.
+pub(super) fn promote_cluster(world: &mut World) {
+    if !world.checks.only_follows() {
+        return world.ctx.log(NO_NODE, "there is no standby cluster to promote");
+    }
+    if world.ctx.plan.has_peer() {
+        if world.remote.is_available() {
+            return handover::begin(world, FOREVER);
+        }
+        world.remote.change = RoleSwap::Away(FOREVER);
+    }
+    world.remote.writable = false;
+    handover::send(world, Command::PromoteCluster { order: Order::default() });
 }
 
 /// Starts a role swap in which this site is the primary for `ms`.
@@ -178,14 +206,19 @@ fn remote_follows(world: &mut World) {
     theirs.into_iter().for_each(|cluster| world.remote.follow(&cluster.wal));
 }
 
-/// Stops writes at the other site permanently and removes `standby_cluster`. The removal repeats
-/// until the cluster has applied it, and again if an earlier edit arrives late from a stuck disk.
+/// Once the story has ended, stops writes at the other site permanently and removes
+/// `standby_cluster`. The removal repeats until the cluster has applied it, and again if an earlier
+/// edit arrives late from a stuck disk.
 pub fn hand_over(world: &mut World) {
     if !world.ctx.plan.standby {
         return;
     }
     if world.ctx.plan.has_peer() {
         return remote_returns(world);
+    }
+    if world.ctx.has_expectations() {
+        (world.remote.up, world.remote.replaced) = (true, false);
+        return world.ctx.after(world.ctx.expects_until - world.ctx.now, Event::HandOver);
     }
     if awaits_repair(world) || awaits_source(world) {
         return world.ctx.after(1000, Event::HandOver);
@@ -197,9 +230,10 @@ pub fn hand_over(world: &mut World) {
         config.is_none_or(|config| config["standby_cluster"].is_object())
     });
     if follows {
+        world.ctx.log(NO_NODE, "the story has ended, so the operator promotes the standby cluster");
         remove_section(world);
     }
-    if follows || world.ctx.now < world.ctx.plan.heal_at + LATE_EDIT_MS {
+    if follows || world.ctx.now < world.ctx.story_ends_at() + LATE_EDIT_MS {
         world.ctx.after(1000, Event::HandOver);
     }
 }
@@ -219,7 +253,7 @@ fn awaits_repair(world: &mut World) -> bool {
         host.postgres.cluster().is_some_and(|it| !it.wal.is_prefix_of(&world.remote.wal))
     };
     let Some(host) = world.hosts.iter().find(has_diverged) else { return false };
-    if world.ctx.now > world.ctx.plan.heal_at.max(world.ctx.long_steps.busy_at) + REPAIR_MS_MAX {
+    if world.ctx.now > world.ctx.story_ends_at().max(world.ctx.long_steps.busy_at) + REPAIR_MS_MAX {
         world.checks.violate("P7", format!("{} is not on the other site's history", host.name));
     }
     true
@@ -239,9 +273,9 @@ fn awaits_source(world: &mut World) -> bool {
         let leader = world.holder().and_then(|at| world.hosts[at].postgres.cluster());
         (leader.is_some_and(|cluster| cluster.wal == world.remote.wal), "the archive")
     } else {
-        (world.ctx.remote_hosts.followed_at > world.ctx.plan.heal_at, "the other site's leader")
+        (world.ctx.remote_hosts.followed_at > world.ctx.story_ends_at(), "the other site's leader")
     };
-    let deadline = world.ctx.plan.heal_at.max(world.ctx.long_steps.busy_at) + REPAIR_MS_MAX;
+    let deadline = world.ctx.story_ends_at().max(world.ctx.long_steps.busy_at) + REPAIR_MS_MAX;
     if !follows && world.ctx.now > deadline {
         world.checks.violate("P11", format!("the standby leader does not follow {source}"));
     }

@@ -112,6 +112,8 @@ pub struct Host {
     pub(crate) ailment: Option<Ailment>,
     /// The number of upcoming operations that will fail immediately.
     pub operations_to_fail: u64,
+    /// The real time in ms until which a step that has failed by injection may fail again.
+    pub(crate) step_fails_until: Millis,
     /// The number of subsequent operations that will hang.
     pub operations_to_hang: u64,
     /// The number of records by which this standby lags its upstream server while faults last.
@@ -179,9 +181,15 @@ impl Host {
             query_fails: false,
             ailment: None,
             operations_to_fail: 0,
+            step_fails_until: 0,
             operations_to_hang: 0,
             held_back: 0,
         }
+    }
+
+    /// Returns true while an injected fault can make an operation of this host fail.
+    pub(crate) fn fails_operations(&self, now: Millis) -> bool {
+        self.operations_to_fail > 0 || now < self.step_fails_until
     }
 
     /// Returns the time on the host's clock, in ms.

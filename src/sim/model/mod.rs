@@ -20,5 +20,6 @@ pub(crate) mod remote_hosts;
 pub mod remote_site;
 pub(crate) mod retention;
 pub(crate) mod stalls;
+pub(crate) mod step_fault;
 pub(crate) mod wal_files;
 pub mod watchdog;

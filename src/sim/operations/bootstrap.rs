@@ -84,13 +84,17 @@ pub fn create_roles(host: &mut Host, ctx: &mut Context) -> Progress {
 
 pub fn run_post_bootstrap(host: &mut Host, ctx: &mut Context) -> Progress {
     if ctx.fails() {
-        return Done(Report::Rejected("post_bootstrap ended with exit code 1".into()));
+        return script_failure();
     }
     if !host.postgres.accepts_writes() {
         return Progress::failed("PostgreSQL does not accept writes");
     }
     host.postgres.cluster_mut().into_iter().for_each(|cluster| cluster.scripted = true);
     Done(Report::Ran(Default::default()))
+}
+
+pub(super) fn script_failure() -> Progress {
+    Done(Report::Rejected("post_bootstrap ended with exit code 1".into()))
 }
 
 pub fn seal(host: &mut Host) -> Progress {

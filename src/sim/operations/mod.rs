@@ -24,6 +24,7 @@ use super::driver::{peer_monitor, preparation};
 use super::engine::context::Context;
 use super::engine::event::DaemonEvent;
 use super::engine::world::World;
+use super::inject::steps;
 use super::model::daemon::Progress::{self, Again, Done, Failed};
 use super::model::daemon::Work;
 use super::model::host::Host;
@@ -46,7 +47,11 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
     }
     let work = host.flow(serial).and_then(|flow| flow.work.clone());
     let Some(mut work) = work.filter(|work| work.token == token) else { return };
-    let progress = if hangs(host, &mut work, ctx) {
+    let step_fails = can_be_disturbed(&work) && steps::apply(world, at, serial, &mut work);
+    let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
+    let progress = if step_fails {
+        step_failure(host, &work, ctx)
+    } else if hangs(host, &mut work, ctx) {
         Again(HANGS_MS)
     } else {
         work.polls += 1;
@@ -124,6 +129,24 @@ fn fails_immediately(host: &mut Host, work: &Work) -> bool {
     let fails = work.polls == 1 && host.operations_to_fail > 0 && !is_proposal(work);
     host.operations_to_fail -= u64::from(fails);
     fails
+}
+
+/// Returns true if the fault of a named step may affect this poll. A method first writes part of
+/// its files, and the Raft log alone determines the result of a proposal that was sent.
+fn can_be_disturbed(work: &Work) -> bool {
+    match work.operation {
+        Some(Operation::CreateCluster { .. } | Operation::CopyCluster { .. }) => work.polls > 0,
+        _ => work.polls == 0 || !is_proposal(work),
+    }
+}
+
+/// Returns the result of a named step that fails. A script fails by its exit code.
+fn step_failure(host: &mut Host, work: &Work, ctx: &Context) -> Progress {
+    match work.operation {
+        Some(Operation::RunPostBootstrap) => bootstrap::script_failure(),
+        Some(Operation::RunPrePromote) => promote::script_failure(host, ctx),
+        _ => Progress::failed("injected failure"),
+    }
 }
 
 fn is_proposal(work: &Work) -> bool {

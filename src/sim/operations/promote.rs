@@ -171,11 +171,15 @@ fn record_first_sync_names(host: &mut Host, timeline: u32) {
 
 pub fn run_pre_promote(host: &mut Host, ctx: &mut Context) -> Progress {
     if ctx.fails() {
-        let now = host.local(ctx);
-        host.daemon.iter_mut().for_each(|daemon| daemon.pre_promote_failed = Some(now));
-        return Progress::failed("pre_promote ended with exit code 1");
+        return script_failure(host, ctx);
     }
     Done(Report::Done)
+}
+
+pub(super) fn script_failure(host: &mut Host, ctx: &Context) -> Progress {
+    let now = host.local(ctx);
+    host.daemon.iter_mut().for_each(|daemon| daemon.pre_promote_failed = Some(now));
+    Progress::failed("pre_promote ended with exit code 1")
 }
 
 #[cfg(test)]

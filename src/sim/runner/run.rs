@@ -7,6 +7,7 @@ use super::coverage::{CoveragePoint, CoveredStep};
 use crate::check::Violation;
 use crate::check::liveness::{recovery, restore, second_site};
 use crate::engine::world::World;
+use crate::inject;
 use crate::inject::cutover_schedule::Operator;
 use crate::inject::revert::Reverting;
 use crate::plan::Plan;
@@ -141,6 +142,7 @@ fn world_of(plan: Plan, schedule: &Schedule) -> World {
     let mut world = World::new(plan);
     world.ctx.long_steps.pending.clone_from(&schedule.long_steps);
     world.ctx.environment = schedule.environment;
+    world.ctx.expects_until = schedule.expects_until;
     world
 }
 
@@ -215,7 +217,11 @@ fn run_to_completion(
     mut watch: Option<Watch>,
 ) -> Result<Millis, Violation> {
     let mut reverting = schedule.revert.map(Reverting::Planned);
+    let mut added_faults = schedule.added_faults.iter().peekable();
     let mut step = |world: &mut World| {
+        while let Some((_, fault)) = added_faults.next_if(|(at, _)| *at <= world.ctx.now) {
+            inject::inject_added(world, *fault);
+        }
         reverting = reverting.take().and_then(|it| it.advance(world));
         let watch_is_done = match &mut watch {
             Some(watch) => {
@@ -233,7 +239,9 @@ fn run_to_completion(
     let calm_since =
         |world: &World| healed_at.max(world.ctx.long_steps.busy_at).max(world.ctx.handover.busy_at);
     let mut healthy_since = None;
-    while world.ctx.now < calm_since(world) + RECOVERY_MS_MAX {
+    while world.ctx.now
+        < calm_since(world).max(schedule.expects_until).saturating_add(RECOVERY_MS_MAX)
+    {
         let watch_is_done = step(world)?;
         let is_busy = !world.ctx.long_steps.running.is_empty() || second_site::is_pending(world);
         if !world.is_healthy() || is_busy {

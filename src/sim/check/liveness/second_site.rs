@@ -8,6 +8,8 @@ use crate::model::host::Host;
 use crate::model::remote_site::{REMOTE, RoleSwap};
 use crate::plan::PEER_SLOT;
 use crate::postgres::slots::Slot;
+use crate::postgres::{archive_recovery, blocking};
+use surus_pure::flow::node::State;
 
 /// Returns true until the last handover of the run has ended.
 pub(crate) fn is_pending(world: &World) -> bool {
@@ -27,10 +29,39 @@ fn straggler(world: &World) -> Option<&Host> {
     })
 }
 
+/// Returns the lease holder of a standby cluster, if it serves as the standby leader.
+pub(crate) fn standby_leader(world: &World) -> Option<usize> {
+    let host = &world.hosts[world.holder()?];
+    let runs_as_standby = host.postgres.responds() && !host.postgres.runs_as_primary();
+    (runs_as_standby && host.state() == Some(State::StandbyLeading)).then_some(host.at)
+}
+
+/// Returns why a standby cluster is unhealthy, or `None` if its leader receives the other site's
+/// WAL and all replicas stream.
+pub(crate) fn missing(world: &World) -> Option<String> {
+    let Some(leader) = standby_leader(world).map(|at| &world.hosts[at]) else {
+        return Some("there is no standby leader".into());
+    };
+    let is_served = |host: &Host| {
+        if host.at == leader.at && world.ctx.plan.follows_only_archive() {
+            archive_recovery::readable(host, &world.ctx).is_some() && !blocking::is_blocked(host)
+        } else {
+            streams(host, world.ctx.now)
+        }
+    };
+    let is_behind = |host: &&Host| {
+        let copy = host.postgres.cluster();
+        !is_served(host) || copy.is_none_or(|copy| !copy.wal.is_prefix_of(&world.remote.wal))
+    };
+    let host = world.hosts.iter().filter(|host| !host.member.witness).find(is_behind)?;
+    Some(format!("{} does not receive the WAL of the other site", host.name))
+}
+
 /// Reports a stage of a role swap that does not end although all faults have ended.
 pub(crate) fn overdue(world: &World) -> Option<String> {
     let ctx = &world.ctx;
     let since = ctx.faulted_at.max(ctx.long_steps.busy_at).max(ctx.handover.stage_began_at);
+    let since = since.max(ctx.expects_until);
     if !ctx.healed || ctx.now < since + RECOVERY_MS_MAX || !is_pending(world) {
         return None;
     }

@@ -27,7 +27,7 @@ fn silent_standby(world: &World) -> Option<String> {
         && !dynamic.synchronous_mode_strict
         && !core.cluster().is_paused();
     let runs = !host.frozen && !host.disk.stuck && !world.network.is_suspended(host.at);
-    let is_idle = host.state() == Some(State::Leading) && host.operations_to_fail == 0;
+    let is_idle = host.state() == Some(State::Leading) && !host.fails_operations(world.ctx.now);
     if !applies || !runs || !is_idle || core.live_lease(now).is_none() {
         return None;
     }

@@ -125,7 +125,7 @@ fn is_hindered(world: &World, host: &Host) -> bool {
     let ctx = &world.ctx;
     let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows);
     let hangs = flows.filter_map(|flow| flow.work.as_ref()).any(|work| ctx.now < work.hangs_until);
-    let may_fail = host.operations_to_fail > 0
+    let may_fail = host.fails_operations(ctx.now)
         || !ctx.healed && ctx.plan.operations_fail > 0
         || host.disk.fate != JournalFate::Well;
     let is_stalled = host.frozen || host.disk.stuck || world.network.is_suspended(host.at);
