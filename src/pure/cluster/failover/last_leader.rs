@@ -60,6 +60,13 @@ impl LastLeader {
         ends.map(|(_, at)| at).chain(start).fold(known, Lsn::max)
     }
 
+    /// Returns the last timeline on which the holder of the most recent lease has written, if known.
+    /// The holder may have been promoted again after a restart, and have recorded that timeline
+    /// without reporting a position.
+    pub(crate) fn led_on(&self, cluster: &ClusterState) -> Option<u32> {
+        (self.epoch == cluster.epoch && self.on > 0).then(|| self.current_timeline(cluster))
+    }
+
     /// Returns the oldest timeline that no later leader or cutover is known to have superseded.
     pub(crate) fn current_timeline(&self, cluster: &ClusterState) -> u32 {
         let begun = cluster.timelines.newest().unwrap_or(0).max(cluster.status.timeline);

@@ -184,9 +184,7 @@ fn election<'a>(
     wanted: Option<&'a str>,
 ) -> Election<'a> {
     let request = ctx.cluster.failover.as_ref();
-    let last = seen.last_leader(ctx.cluster);
-    // The last leader held the most recent lease and wrote under it.
-    let led_on = (last.epoch == ctx.cluster.epoch && last.on > 0).then_some(last.on);
+    let led_on = seen.last_leader(ctx.cluster).led_on(ctx.cluster);
     let newest = led_on.unwrap_or_else(|| seen.timeline(ctx.cluster));
     Election {
         cluster: ctx.cluster,
@@ -255,11 +253,8 @@ mod tests {
         assert_eq!((bound(4), bound(5)), ((Some(3), 3), (None, 4)));
         let mut recorded = example(4, None);
         recorded.cluster.status.timeline = 6;
-        assert_eq!(
-            election(&recorded.at(2), &seen, &timelines, None).timeline,
-            6,
-            "the timeline comes from the replicated state"
-        );
+        let made = election(&recorded.at(2), &seen, &timelines, None);
+        assert_eq!((made.led_on, made.timeline), (Some(6), 6), "the holder was promoted again");
     }
 
     /// Returns a cluster with members 1 and 2 and no leader.

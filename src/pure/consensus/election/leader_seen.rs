@@ -192,7 +192,7 @@ impl LeaderSeen {
         let Some(position) = end.filter(|_| !ctx.cluster.only_follows(ctx.dynamic)) else { return };
         let epoch = ctx.cluster.epoch;
         // WAL on a later timeline does not count, because an operator may have promoted the server.
-        if self.last.epoch == epoch && (1..position.0).contains(&self.last.on) {
+        if self.last.led_on(ctx.cluster).is_some_and(|timeline| timeline < position.0) {
             return;
         }
         // A newly elected standby has not written, so its predecessor's position still applies. A

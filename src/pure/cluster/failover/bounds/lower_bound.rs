@@ -31,11 +31,6 @@ impl Sources<'_> {
         let recorded = self.last.current_timeline(self.cluster).max(1);
         let saved = self.saved(recorded);
         let current = saved.map_or(recorded, |(timeline, _)| timeline);
-        // The holder was promoted again, and has not reported since. The election counts no
-        // candidate's WAL on that timeline, so no candidate could reach a bound on it.
-        if self.last.epoch == self.cluster.epoch && (1..current).contains(&self.last.on) {
-            return Lsn(0);
-        }
         // The burst of writes after a primary's last report must not prevent an ordinary failover.
         let is_remembered = self.last.on >= current;
         let received = if is_remembered { None } else { self.received(current) };
