@@ -14,7 +14,7 @@ use crate::model::host::Host;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::consistency::{self, Polled};
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::facts::contradiction::Stage;
+use surus_pure::cluster::facts::contradiction::CommitSearch;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::health::{Conditions, Symptom};
 use surus_pure::config::POLL_MS_MAX;
@@ -111,7 +111,8 @@ fn check_consistency(world: &mut World, at: usize, facts: &Facts, earlier: &[Sha
     for entry in known.undecided(own.name).filter(|_| !own.sql.in_recovery) {
         let both = wal_of(own.name).zip(wal_of(&entry.standby.member));
         let is_idle = both.is_some_and(|(ours, theirs)| ours.is_prefix_of(theirs));
-        entry.stage = Some(if is_idle { Stage::Idle } else { Stage::Written });
+        let search = if is_idle { CommitSearch::NoCommit } else { CommitSearch::Commit };
+        entry.stage = search.next_stage(entry.stage);
     }
     let Some(daemon) = &mut world.hosts[at].daemon else { return };
     let before = std::mem::replace(&mut daemon.contradictions, known.clone());

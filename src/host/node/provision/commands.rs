@@ -1,5 +1,4 @@
 //! Checks that this host can run PostgreSQL's shell commands, in its current and in its next role.
-use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::process::command::Program;
@@ -10,9 +9,9 @@ use surus_pure::doctor::next_start::commands::{
     is_fatal, missing_program, no_archive_command, programs,
 };
 use surus_pure::doctor::next_start::unchecked;
-use surus_pure::doctor::preflight::Entry;
+use surus_pure::doctor::preflight::{Action, Entry, Obstacle, Report};
 use surus_pure::postgres::guc::settings::{Parameters, parameter_text};
-use surus_pure::problem::Problem;
+use surus_pure::problem::{Problem, problem};
 
 const SETTINGS: [&str; 5] = [
     "archive_command",
@@ -56,23 +55,30 @@ pub(super) async fn findings(context: &NodeContext, server: &Server) -> Vec<Find
 }
 
 /// Returns the commands on which this standby would exit in a switchover. A check that cannot be
-/// completed prevents nothing.
+/// completed is a warning, because a server that admits no login can still be promoted.
 pub(super) async fn obstacles_to_promotion(context: &NodeContext, server: &Server) -> Vec<Entry> {
-    let mut found = Vec::new();
     if !context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery) {
-        return found;
+        return Vec::new();
     }
-    // A failed check is only logged, because a server that admits no login can still be promoted.
-    let settings = current_settings(server).await.or_unknown("read the recovery commands");
-    for (name, command) in
-        settings.iter().flatten().filter(|(name, command)| is_fatal(name, command))
-    {
-        let checked = check(server, name, command).await.or_unknown(format!("check {name}"));
-        if let Some(Some(Finding { id, sentence, remedy, .. })) = checked {
-            found.push(Entry { id, blocks: true, message: format!("{sentence}; {remedy}") });
+    let settings = match current_settings(server).await {
+        Ok(settings) => settings,
+        Err(cause) => return incomplete(problem!("could not read the recovery commands: {cause}")),
+    };
+    let mut found = Vec::new();
+    for (name, command) in settings.iter().filter(|(name, command)| is_fatal(name, command)) {
+        match check(server, name, command).await {
+            Ok(None) => {}
+            Ok(Some(Finding { id, sentence, remedy, .. })) => {
+                found.push(Entry { id, blocks: true, message: format!("{sentence}; {remedy}") });
+            }
+            Err(cause) => found.extend(incomplete(problem!("could not check {name}: {cause}"))),
         }
     }
     found
+}
+
+fn incomplete(problem: Problem) -> Vec<Entry> {
+    Report::new(Action::Promotion, &[Obstacle::Unchecked(problem)]).findings
 }
 
 /// Returns the settings in the server's files, with the restore_command that is in effect.

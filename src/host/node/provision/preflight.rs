@@ -62,7 +62,7 @@ pub(crate) async fn for_running(context: &NodeContext, action: Action) -> Report
     let checked = timeout(RUNNING_TIMEOUT, check).await;
     let (found, programs) = checked.unwrap_or_else(|_| (timed_out(RUNNING_TIMEOUT), Vec::new()));
     let mut report = Report::new(action, &found);
-    report.passed &= programs.is_empty();
+    report.passed &= !programs.iter().any(|entry| entry.blocks);
     report.findings.extend(programs);
     report
 }

@@ -12,7 +12,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::contradiction::{Ahead, Stage, Stuck};
+use surus_pure::cluster::facts::contradiction::{Ahead, CommitSearch, Stuck};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::wal::wal_removed;
 use surus_pure::node::catch_up::{
@@ -195,6 +195,7 @@ pub(crate) struct HistoryCheck {
     rejections: Rejections,
     /// The range of WAL in which the last search found no commit since the start.
     idle: Option<(Lsn, Lsn)>,
+    failed_searches: u32,
 }
 
 impl Check for HistoryCheck {
@@ -252,7 +253,7 @@ impl HistoryCheck {
         let config = context.config();
         let mut known = context.seen.borrow().server.contradictions.clone();
         if known.undecided(&config.name).next().is_none() {
-            self.idle = None;
+            (self.idle, self.failed_searches) = (None, 0);
             return Ok(());
         }
         let range = (self.idle.map_or(sql.redo_lsn, |(begin, _)| begin), sql.flush_lsn);
@@ -261,9 +262,14 @@ impl HistoryCheck {
             false => context.server()?.has_no_commit_since_start(range.0).await,
         };
         self.idle = (is_idle == Ok(true)).then_some(range);
-        let stage = if self.idle.is_some() { Stage::Idle } else { Stage::Written };
+        self.failed_searches = if is_idle.is_err() { self.failed_searches + 1 } else { 0 };
+        let search = match is_idle {
+            Ok(true) => CommitSearch::NoCommit,
+            Ok(false) => CommitSearch::Commit,
+            Err(_) => CommitSearch::Failed(self.failed_searches),
+        };
         for entry in context.seen.borrow_mut().server.contradictions.undecided(&config.name) {
-            entry.stage = Some(stage);
+            entry.stage = search.next_stage(entry.stage);
         }
         context.wake.poll.notify_one();
         is_idle.map(drop)

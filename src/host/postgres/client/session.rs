@@ -134,8 +134,12 @@ impl Session {
         statement_ms: u32,
         limits: (Duration, Option<Duration>),
     ) -> Result<Session, Refusal> {
-        spare::ensure(to).await?;
-        Box::pin(Self::log_in(to, name, statement_ms, limits)).await
+        let check = spare::before_login(to).await?;
+        let session = Box::pin(Self::log_in(to, name, statement_ms, limits)).await?;
+        if check == spare::Check::Postponed {
+            spare::after_login(&session.link).await?;
+        }
+        Ok(session)
     }
 
     async fn log_in(

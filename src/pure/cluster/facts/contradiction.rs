@@ -43,6 +43,33 @@ pub enum Stage {
     Replaced,
 }
 
+/// The number of consecutive failures after which a primary stops searching its WAL for commits.
+const FAILED_SEARCHES_MAX: u32 = 3;
+
+/// The result of a primary's search of its WAL for commits since its start.
+#[derive(Clone, Copy, Debug)]
+pub enum CommitSearch {
+    NoCommit,
+    Commit,
+    /// The search has failed this many times in a row.
+    Failed(u32),
+}
+
+impl CommitSearch {
+    /// Returns the stage of an undecided entry after this search.
+    ///
+    /// A later stage cannot be withdrawn, so the first failures decide nothing. An idle primary may
+    /// have committed since the last search, and commits can wait for the standby until the stage is
+    /// known. In these two cases the primary must be assumed to have commits.
+    pub fn next_stage(self, known: Option<Stage>) -> Option<Stage> {
+        match self {
+            CommitSearch::NoCommit => Some(Stage::Idle),
+            CommitSearch::Failed(count) if known.is_none() && count < FAILED_SEARCHES_MAX => None,
+            CommitSearch::Commit | CommitSearch::Failed(_) => Some(Stage::Written),
+        }
+    }
+}
+
 /// A standby that had WAL that the writable primary lacked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ahead {
@@ -94,5 +121,17 @@ impl Contradictions {
                 [it.standby.timeline, it.primary.timeline] == [timeline; 2]
                     && (it.standby.copy == copy) != (it.stage == Some(Stage::Replaced))
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_search_is_repeated_and_never_shows_an_idle_primary() {
+        let after = |count, known| CommitSearch::Failed(count).next_stage(known);
+        assert_eq!([1, 2, 3].map(|count| after(count, None)), [None, None, Some(Stage::Written)]);
+        assert_eq!(after(1, Some(Stage::Idle)), Some(Stage::Written));
     }
 }
