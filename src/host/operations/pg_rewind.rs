@@ -6,7 +6,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::rewind::{ensure_loss_reported, timeline_collision};
+use super::rewind::{ensure_loss_reported, other_site, timeline_collision};
 use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
 use crate::node::provision::{file_access, free_space};
@@ -91,8 +91,13 @@ async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(),
     let _doing = context.override_state(PgState::Starting);
     if source.is_remote() {
         let facts = remote_monitor::must_be_same_cluster(context).await?;
-        if facts.accepts_writes != Some(true) {
+        if !other_site::may_repair_from(context, &server, &facts).await? {
             return Err(Setback::Blocked("the remote does not accept writes".into()));
+        }
+        if facts.accepts_writes != Some(true) && !can_rewind_from_standby(server.major().await?) {
+            return Err(Setback::Final(
+                "pg_rewind of PostgreSQL 13 cannot read from a demoted site".into(),
+            ));
         }
         source = narrowed(source, &facts);
     } else if let Some(primary) = substitute_for_standby(context, &server, &source).await? {

@@ -1,6 +1,6 @@
 //! Compares the local WAL with a source's timeline history.
 mod delayed;
-mod other_site;
+pub(super) mod other_site;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub async fn check_divergence(
     let server = context.server()?;
     if source.is_remote() {
         let facts = remote_monitor::must_be_same_cluster(context).await?;
-        if facts.accepts_writes != Some(true) {
+        if !other_site::may_repair_from(context, &server, &facts).await? {
             let because = "the remote is itself a standby and is not used as a repair source";
             return Ok(Report::Diverged { yes: false, because: because.into() });
         }

@@ -75,7 +75,10 @@ impl StandbyLeader {
             Guard::RemoteChanged => !same,
             Guard::RemoteIsForeign => has_relation(RemoteRelation::Foreign),
             Guard::RemoteIsSameCluster => has_relation(RemoteRelation::Same),
-            Guard::RemoteIsPrimary => has_relation(RemoteRelation::Same) && s.standby.remote_writes,
+            Guard::RemoteIsPrimary => {
+                let is_repair_source = s.standby.remote_writes || s.standby.behind_remote;
+                has_relation(RemoteRelation::Same) && is_repair_source
+            }
             Guard::ArchiveIsAll => same && self.remote.source.is_none(),
             Guard::IsBehindRemote => same && s.standby.behind_remote,
             Guard::IsBackOnCourse => !s.standby.behind_remote,

@@ -157,7 +157,8 @@ pub struct StandbyStatus {
     pub remote: Option<Remote>,
     /// The relation of the remote to this cluster, according to this node's poll.
     pub relation: RemoteRelation,
-    /// Whether this server is not streaming while the remote accepts writes.
+    /// Whether this server is not streaming while the remote accepts writes, or has the newer
+    /// timeline of the awaited handover token.
     pub behind_remote: bool,
     /// Whether the remote responds and accepts writes, which makes it the remote cluster's primary.
     pub remote_writes: bool,

@@ -198,11 +198,7 @@ pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<Remo
     Some(poll_remote(remote, address, config_version))
 }
 
-pub(super) fn poll_remote(
-    remote: &RemoteSite,
-    address: String,
-    config_version: u64,
-) -> RemoteFacts {
+pub fn poll_remote(remote: &RemoteSite, address: String, config_version: u64) -> RemoteFacts {
     if !remote.up {
         let problems = vec![String::from("the remote server does not respond")];
         return RemoteFacts { address, config_version, problems, ..Default::default() };

@@ -1,5 +1,5 @@
 //! Simulates `Rewind`.
-use super::rewind::conflicting_history;
+use super::rewind::{conflicting_history, may_repair_from_remote};
 use crate::driver::long_step::prolong;
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
@@ -65,7 +65,8 @@ fn attempt(
             _ => Setback::Final("pg_rewind failed".into()),
         });
     }
-    let remote = (world.remote.is_source(source) && world.remote.writable).then_some(REMOTE);
+    let is_remote = world.remote.is_source(source) && may_repair_from_remote(world, at);
+    let remote = is_remote.then_some(REMOTE);
     let Some(from) = responding_source(world, at, source).or(remote) else {
         let member = world.ctx.long_step(at).and_then(|step| world.hosts.get(step.source?));
         return match member.is_some_and(|host| host.postgres.responds()) {

@@ -14,7 +14,7 @@ use surus_pure::cluster::divergence::{Collision, Counterpart, decide};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby_cluster::remote::leader_lacks_timeline;
-use surus_pure::cluster::standby_cluster::repair::is_under_repair;
+use surus_pure::cluster::standby_cluster::repair::{is_repair_source, is_under_repair};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::node::recovery::may_rejoin;
@@ -39,7 +39,7 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     if follows && !source.is_remote() && report_of(host, None).is_some_and(is_under_repair) {
         return undecided(host);
     }
-    if source.is_remote() && world.remote.is_available() && !world.remote.writable {
+    if source.is_remote() && world.remote.is_available() && !may_repair_from_remote(world, at) {
         return Done(Report::Diverged { yes: false, because: "the remote is a standby".into() });
     }
     let from = responding_source(world, at, source);
@@ -76,6 +76,16 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
         report_loss(world, at, &theirs, is_conflicting);
     }
     Done(Report::Diverged { yes: found.yes, because: found.because })
+}
+
+/// Returns true if the data of the node `at` may be rewound to the other site.
+pub fn may_repair_from_remote(world: &World, at: usize) -> bool {
+    let host = &world.hosts[at];
+    let Some((daemon, ours)) = host.daemon.as_ref().zip(host.postgres.cluster()) else {
+        return world.remote.writable;
+    };
+    let remote = facts::poll_remote(&world.remote, String::new(), 0);
+    is_repair_source(daemon.core.cluster(), &remote, ours.wal.timeline())
 }
 
 /// Returns the last report that `host` has of the member `name`, or of the leader.

@@ -1,9 +1,10 @@
 //! Tests the procedures of two sites in a row, with lists of hosts as in the manual (P11).
 use std::fs;
 
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::cluster::{Cluster, Spec, major_version, wait_until};
 use crate::harness::{http, sites};
 
 #[test]
@@ -32,6 +33,41 @@ fn handover_succeeds_after_rehearsal_outdated_list_and_outage() {
     replicate(&a, &b, 7);
     assert_eq!(b.stored(0), (1..=7).collect());
     assert!(!b.nodes[0].dir.join("data.diverged").exists(), "site B was copied again");
+
+    hand_over_to_diverged_site(&a, &b);
+    assert_eq!(b.stored(0), (1..=9).collect());
+    let is_copied = b.nodes[0].log_count("cannot read from a demoted site") > 0;
+    assert_eq!(is_copied, major_version() == Some(13));
+}
+
+/// Site B has a commit that site A loses in a failover, and reaches site A only after its demotion.
+fn hand_over_to_diverged_site(a: &Cluster, b: &Cluster) {
+    let old = a.wait_settled(60);
+    let patch = json!({"primary_start_timeout": 0}).to_string();
+    assert_eq!(http::patch(&a.nodes[old].rest(), "/config", &patch).map(|it| it.0), Some(200));
+    let sender = "SELECT pid FROM pg_stat_replication WHERE application_name NOT LIKE '%/%'";
+    let sender = a.nodes[old].sql(sender).and_then(|pid| Pid::from_raw(pid.parse().ok()?));
+    let sender = sender.expect("the replica streams");
+    kill_process(sender, Signal::STOP).expect("the walsender exists");
+    replicate(a, b, 101);
+    follow(b, json!({"port": 1}));
+    wait_until("the end of the stream", 60, || {
+        let upstream = b.nodes[0].sql("SHOW primary_conninfo").unwrap_or_default();
+        upstream.split(' ').any(|it| it == "port=1")
+    });
+    let postmaster = a.nodes[old].postmaster().and_then(Pid::from_raw).expect("a postmaster");
+    for pid in [postmaster, sender] {
+        kill_process(pid, Signal::KILL).expect("the process exists");
+    }
+    wait_until("the failover", 60, || a.settled() == Some(1 - old));
+    insert(a, 8);
+    follow(a, sites::section(b));
+    wait_until("the token", 60, || status(a)["handover_token"].is_string());
+    follow(b, sites::section(a));
+    let token = status(a)["handover_token"].clone();
+    let token = token.as_str().expect("a token");
+    run(b, &format!("promote-cluster --force --timeout 120 --token {token}"));
+    replicate(b, a, 9);
 }
 
 fn rehearse(a: &Cluster, b: &Cluster) {

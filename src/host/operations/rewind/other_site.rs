@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use crate::node::standby_cluster::remote_choice;
 use crate::node::{NodeContext, source};
 use crate::postgres::Server;
-use surus_pure::cluster::standby_cluster::repair::is_under_repair;
+use surus_pure::cluster::facts::RemoteFacts;
+use surus_pure::cluster::standby_cluster::repair::{is_repair_source, is_under_repair};
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
@@ -13,6 +14,21 @@ use surus_pure::problem::{Problem, problem};
 /// The time for which one comparison waits for the repair of the standby leader. The flow's
 /// timeout is longer.
 const REPAIR_WAIT: Duration = Duration::from_secs(20);
+
+/// Returns true if the local data may be rewound to the polled `remote`.
+///
+/// # Errors
+/// Returns an error if the control file cannot be read.
+pub(crate) async fn may_repair_from(
+    context: &NodeContext,
+    server: &Server,
+    remote: &RemoteFacts,
+) -> Result<bool, Problem> {
+    let stored = server.control().await?.position().0;
+    // The control file of a running standby dates from its last restartpoint.
+    let running = context.seen.borrow().server.sql.as_ref().map_or(0, |sql| sql.timeline);
+    Ok(is_repair_source(&context.view().cluster, remote, stored.max(running)))
+}
 
 /// Waits while the standby leader is under repair. A stopped server gets a report instead, so that
 /// it starts and serves reads.

@@ -11,9 +11,9 @@ use crate::problem::{Problem, problem};
 /// The rule by which the election refuses a member during a handover.
 pub(crate) const LACKS_HANDOVER: &str = "has not received the WAL up to the handover token";
 
-/// The advice for a standby leader that may have diverged, which only a primary can repair.
-const OLDER_TIMELINE: &str = "; if replay does not advance, start a member that has that timeline, \
-                              or abandon the handover";
+/// The advice for a standby leader that may have diverged, and needs a source for its repair.
+const OLDER_TIMELINE: &str = "; if replay does not advance, start a server that has that timeline \
+                              on either site, or abandon the handover";
 
 /// `system identifier:timeline:LSN` of the shutdown checkpoint.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,9 +3,10 @@
 //! The standby leader is rewound to the remote or copied from it, and keeps its lease meanwhile.
 //! The other members keep their data until the leader follows the remote again, and are then
 //! compared with it. No member is copied from, or rewound to, a member that may have diverged.
+use super::hold::awaited_token;
 use super::is_handing_over;
 use super::remote::{RemoteRelation, is_behind_remote};
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{FactAdditions, Facts, Phase, RemoteFacts};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Status, Sync};
 use crate::postgres::wal::timeline_history::Switch;
@@ -41,6 +42,29 @@ pub fn is_source(member: &Facts, leader: &Facts) -> bool {
     let streams = member.sql.as_ref().is_some_and(|sql| sql.streams_on(sql.timeline));
     (leads && !has_diverged(leader) || leader.is_writable())
         && (member.name == leader.name || streams)
+}
+
+/// Returns true if a standby leader on `timeline` may be rewound to the polled `remote`, or be
+/// replaced with a copy of it.
+///
+/// A remote in recovery may itself be about to be rewound. That does not apply to the demoted site
+/// of a pending handover, because the operator's token has chosen its timeline (P11). Data on that
+/// timeline or a later one is kept, because the token may be outdated.
+pub fn is_repair_source(cluster: &ClusterState, remote: &RemoteFacts, timeline: u32) -> bool {
+    remote.accepts_writes == Some(true) || has_awaited_timeline(cluster, remote, timeline)
+}
+
+/// Returns true if the `remote` is on the timeline of the awaited token, and `timeline` is older.
+pub(crate) fn has_awaited_timeline(
+    cluster: &ClusterState,
+    remote: &RemoteFacts,
+    timeline: u32,
+) -> bool {
+    awaited_token(cluster).is_some_and(|token| {
+        token.system_identifier == remote.system_identifier
+            && token.timeline == remote.timeline
+            && (1..token.timeline).contains(&timeline)
+    })
 }
 
 /// Returns true if the other site of a former standby cluster may have a timeline with the same ID
@@ -102,8 +126,8 @@ impl ClusterState {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::facts::RemoteFacts;
     use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::state::{Order, Standby};
 
     fn standby(name: &str, phase: Phase, streams: bool) -> Facts {
         let replication_state = streams.then(|| String::from("streaming"));
@@ -124,6 +148,25 @@ mod tests {
         assert!(may_be(2, &[1]) && may_be(4, &[1, 2]));
         assert!(!may_be(2, &[]) && !may_be(2, &[1, 2]));
         assert!(!may_be(0, &[1]), "the cluster never was a standby cluster");
+    }
+
+    #[test]
+    fn demoted_site_repairs_only_data_older_than_the_awaited_token() {
+        let awaiting = |token: Option<&str>| {
+            let token = token.map(|text| text.parse().expect("a token"));
+            let order = Some(Order { token, even_if_remote_writes: false });
+            let standby = Standby { section: Default::default(), order, owes_demotion: false };
+            ClusterState { standby: Some(standby), ..ClusterState::default() }
+        };
+        let primary = RemoteFacts::of_primary("771", 3);
+        let demoted = RemoteFacts { accepts_writes: Some(false), ..primary.clone() };
+        let repairs = |token, timeline| is_repair_source(&awaiting(token), &demoted, timeline);
+        let token = Some("771:3:0/10");
+        assert_eq!([0, 2, 3, 4].map(|it| repairs(token, it)), [false, true, false, false]);
+        for token in [None, Some("771:4:0/10"), Some("772:3:0/10")] {
+            assert!(!repairs(token, 2), "{token:?}");
+        }
+        assert!(is_repair_source(&awaiting(None), &primary, 4));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::facts::RemoteFacts;
 use crate::cluster::standby_cluster::activity::check_promotion;
 use crate::cluster::standby_cluster::remote::{RemoteRelation, is_behind_remote, relation};
+use crate::cluster::standby_cluster::repair::has_awaited_timeline;
 use crate::config::StandbyCluster;
 use crate::operation::{Remote, Source};
 
@@ -17,10 +18,14 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
     let section = s.dynamic.standby_cluster.as_ref().filter(|_| !never_followed);
     let identifier = s.cluster.system_identifier();
     let has_host = section.is_some_and(|section| section.host.is_some());
+    let lacks_token_timeline = facts.zip(sql).is_some_and(|(remote, sql)| {
+        let is_stuck = sql.in_recovery && !sql.streams_on(sql.timeline);
+        is_stuck && has_awaited_timeline(s.cluster, remote, sql.timeline)
+    });
     StandbyStatus {
         remote: section.map(|section| remote(s, section)),
         relation: section.map(|it| relation(it, facts, identifier)).unwrap_or_default(),
-        behind_remote: section.is_some() && is_behind_remote(facts, sql),
+        behind_remote: section.is_some() && (is_behind_remote(facts, sql) || lacks_token_timeline),
         remote_writes: facts.is_some_and(|facts| facts.accepts_writes == Some(true)),
         remote_timeline: facts
             .filter(|facts| facts.relation(identifier) == RemoteRelation::Same)
