@@ -282,7 +282,10 @@ fn ordered(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Decided {
     }
     survey.running(turn.member).map_err(waiting(wait))?;
     if turn.way.hands_over() {
-        let reason = format!("the switchover was cancelled; the log of {name} has the reason");
+        let reason = match survey.lost_server(turn.member) {
+            Some(lost) => format!("the switchover was cancelled, because {lost} is down"),
+            None => format!("the switchover was cancelled; the log of {name} has the reason"),
+        };
         return Err(Hindrance::Halt(reason));
     }
     check_stop(survey, restart, turn).map_err(waiting(wait))?;

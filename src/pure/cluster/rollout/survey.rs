@@ -52,6 +52,12 @@ impl<'a> Survey<'a> {
         all.filter(move |other| *other != id && !self.has_failing_build(*other))
     }
 
+    /// Returns an awaited server other than `id` that is down or unreachable.
+    pub(crate) fn lost_server(&self, id: RaftId) -> Option<&'a str> {
+        let runs = |id: &RaftId| self.facts.get(id).is_some_and(|it| it.state == PgState::Running);
+        self.awaited(id).find(|other| !runs(other)).map(|lost| self.name(lost))
+    }
+
     pub(crate) fn name(&self, id: RaftId) -> &'a str {
         self.cluster.name_of(id).unwrap_or_default()
     }

@@ -1,6 +1,7 @@
 //! Computes the part of the situation that concerns a rolling restart.
 use super::{LeaseStatus, RolloutStatus, Sources};
 use crate::cluster::RaftId;
+use crate::cluster::facts::Facts;
 use crate::cluster::rollout::Stage;
 use crate::cluster::rollout::progress::{cue, must_restart};
 use crate::cluster::rollout::survey::Survey;
@@ -23,6 +24,26 @@ pub(super) fn needs_primary(
         && !cluster.only_follows(dynamic)
 }
 
+/// Returns true if the pending request is a rolling restart's switchover, and another server has
+/// failed since the turn began (ROL-5). The request is then rejected, and the restart halts.
+pub(super) fn has_lost_server(s: &Sources) -> bool {
+    let restart = s.cluster.rollout.as_ref().filter(|it| it.is_active());
+    let turn = restart.and_then(|it| it.turn.as_ref()).filter(|turn| turn.member == s.own);
+    // The request of a primary that has failed may be an operator's failover.
+    let is_sound = s.postmaster_alive && !s.fresh(s.own).is_some_and(Facts::hangs);
+    turn.is_some_and(|turn| turn.way.hands_over() && turn.stage == Stage::Ordered)
+        && is_sound
+        && survey(s, s.own, true).lost_server(s.own).is_some()
+}
+
+fn survey<'a>(s: &'a Sources<'a>, leader: RaftId, leads: bool) -> Survey<'a> {
+    // Only the leader must be connected to every member.
+    let is_reachable = |id: &&RaftId| **id == s.own || !leads || !s.disconnected.contains(id);
+    let reachable = s.heard.keys().filter(is_reachable);
+    let facts = reachable.filter_map(|id| Some((*id, s.fresh(*id)?))).collect();
+    Survey { cluster: s.cluster, dynamic: s.dynamic, leader, facts }
+}
+
 pub(super) fn rollout_status(s: &Sources, lease: &LeaseStatus) -> RolloutStatus {
     let leads = matches!(lease, LeaseStatus::Mine { .. });
     let (Some(restart), Some(held), false) =
@@ -30,11 +51,7 @@ pub(super) fn rollout_status(s: &Sources, lease: &LeaseStatus) -> RolloutStatus 
     else {
         return RolloutStatus::default();
     };
-    // Only the leader must be connected to every member.
-    let is_reachable = |id: &&RaftId| **id == s.own || !leads || !s.disconnected.contains(id);
-    let reachable = s.heard.keys().filter(is_reachable);
-    let facts = reachable.filter_map(|id| Some((*id, s.fresh(*id)?))).collect();
-    let survey = Survey { cluster: s.cluster, dynamic: s.dynamic, leader: held.holder, facts };
+    let survey = survey(s, held.holder, leads);
     RolloutStatus {
         cue: leads.then(|| Box::new(cue(&survey, restart, s.wall_clock))),
         own_turn: must_restart(&survey, restart, s.own).then_some(restart.version),
