@@ -10,7 +10,6 @@ use tracing::Level;
 use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::failover::phases::LeaderChange;
 use surus_pure::cluster::failover::previous::follows_planned_end;
-use surus_pure::cluster::standby_cluster::hold;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose, Sync};
 use surus_pure::consensus::event::ConsensusEvent;
@@ -122,9 +121,6 @@ impl Batch<'_> {
                 warning(format!("the operator declared primary {} down", self.winner(*epoch)?))
             }
             EndPause { .. } => info("the pause has ended; automatic failover is enabled"),
-            PromoteCluster { order } if hold::is_hold(order) => warning(String::from(
-                "promotion of this standby cluster is held, because the other site accepts writes",
-            )),
             PromoteCluster { .. } => info("promotion of this standby cluster was requested"),
             LeaveStandby { .. } => info("this cluster is now a primary cluster"),
             Demoted { shutdown, .. } if shutdown.timeline == 0 => {

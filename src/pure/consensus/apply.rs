@@ -51,6 +51,8 @@ pub struct Consequence {
     pub created: bool,
     /// True if a grant that this node proposed was rejected because the state had since changed.
     pub grant_refused: bool,
+    /// True if the command requested the promotion of this standby cluster.
+    pub requests_promotion: bool,
 }
 
 impl Default for AppliedState {
@@ -171,6 +173,7 @@ impl AppliedState {
         let creation_failed = matches!(command, Some(Command::InitialiseFailed { .. }));
         let creates = matches!(command, Some(Command::Initialised { .. }));
         let grants = origin == own && matches!(command, Some(Command::Grant { .. }));
+        let promotes = matches!(command, Some(Command::PromoteCluster { .. }));
         let logged = command.cloned().map_or_else(|| change.clone(), LogEntry::Command);
         let loss = self.cluster.losses.last().cloned();
         let ending = Ending::of(&self.cluster, &change);
@@ -186,11 +189,12 @@ impl AppliedState {
         self.refresh_dynamic();
         let grant_refused = grants && matches!(outcome, Outcome::Refused(_));
         let created = creates && outcome == Outcome::Done;
+        let requests_promotion = promotes && outcome == Outcome::Done;
         if origin == own && ticket != 0 {
             self.proposed.remove(&ticket);
             out.push(Output::Receipt { ticket, outcome: Ok(outcome) });
         }
-        Ok(Consequence { creation_failed, created, grant_refused })
+        Ok(Consequence { creation_failed, created, grant_refused, requests_promotion })
     }
 
     fn is_news(&self, index: u64) -> bool {

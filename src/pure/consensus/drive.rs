@@ -15,7 +15,6 @@ use super::raft::log::MemoryLog;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
 use crate::cluster::RaftId;
-use crate::cluster::standby_cluster::hold;
 
 impl Consensus {
     pub(super) fn settle(&mut self) {
@@ -27,7 +26,6 @@ impl Consensus {
         }
         self.hold_lease();
         self.repeat_release();
-        self.hold_promotion();
         self.arbitrate();
         self.maintain_membership();
         self.drain();
@@ -83,7 +81,7 @@ impl Consensus {
         self.send_all(round.messages);
         let installed = round.installed.map(|data| self.agreed.install(&mut self.out, &data));
         match installed {
-            Some(Ok(())) => self.evidence.seen.record_handover(self.agreed.cluster()),
+            Some(Ok(())) => self.state_changed(false),
             Some(Err(unknown)) => self.halt(unknown.message()),
             None => {}
         }
@@ -111,7 +109,7 @@ impl Consensus {
                 self.evidence.creation.failed(self.clock.now);
             }
             self.evidence.seen.record_end(self.agreed.ending().map(|it| it.end.clone()));
-            self.evidence.seen.record_handover(self.agreed.cluster());
+            self.state_changed(consequence.requests_promotion);
             if consequence.created {
                 // WAL positions from an earlier creation attempt are meaningless for this cluster.
                 let was_member = self.agreed.cluster().members.contains_key(&own);
@@ -131,6 +129,12 @@ impl Consensus {
             }
         }
         Ok(())
+    }
+
+    /// Updates what this member knows about the promotion of a standby cluster.
+    fn state_changed(&mut self, is_new_request: bool) {
+        self.evidence.seen.record_handover(self.agreed.cluster());
+        self.hold.state_changed(self.agreed.cluster(), is_new_request);
     }
 
     /// Halts consensus permanently, and stops relying on this node's lease.
@@ -159,20 +163,6 @@ impl Consensus {
             // Replays the facts that were received before the local log showed who holds the lease.
             let known = self.gossip.received().values();
             known.for_each(|received| self.evidence.seen.observe(&ctx, &received.facts));
-        }
-    }
-
-    /// Proposes the hold of a promotion. Only an arbiter that has applied its whole log knows the
-    /// state to which its next entry is applied.
-    fn hold_promotion(&mut self) {
-        let ctx = context_of!(self);
-        let is_current = self.raft.group().map(Group::last_index) == Some(ctx.cluster.applied);
-        if !ctx.dynamic.leaves_standby || !ctx.role.is_settled || !is_current {
-            return;
-        }
-        let reports = self.gossip.received().values().map(|report| &*report.facts);
-        if let Some(command) = hold::due_command(ctx.cluster, reports) {
-            self.raft.put(&ctx, command);
         }
     }
 
@@ -310,7 +300,7 @@ impl Consensus {
         if let Err(unknown) = self.agreed.restore(&log) {
             self.halt(unknown.message());
         }
-        self.evidence.seen.record_handover(self.agreed.cluster());
+        self.state_changed(false);
         let applied = log.snapshot.get_metadata().index;
         self.joining.restore();
         self.raft.enter(Group::new(self.own.id, log, applied, self.own.seed));

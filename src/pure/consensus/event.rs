@@ -8,7 +8,6 @@ use std::fmt;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
-use crate::cluster::standby_cluster::hold;
 use crate::cluster::state::Order;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::log_entry::LogEntry;
@@ -285,9 +284,6 @@ fn replacement(f: &mut fmt::Formatter<'_>, epoch: u64, candidate: &str) -> fmt::
 }
 
 fn promotion(f: &mut fmt::Formatter<'_>, order: &Order) -> fmt::Result {
-    if hold::is_hold(order) {
-        return f.write_str("promotion of the cluster held, because the other site accepts writes");
-    }
     f.write_str("promotion of the cluster requested")?;
     order.token.as_ref().map_or(Ok(()), |token| write!(f, ", after replaying up to {token}"))
 }

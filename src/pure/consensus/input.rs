@@ -40,6 +40,9 @@ pub fn require_all_partners(core: &mut Consensus) {
 /// cluster. Call this before the first input.
 pub fn restore_bounds(core: &mut Consensus, saved: SavedBounds) {
     if core.founding_record().cluster_id.as_ref() == Some(&saved.cluster_id) {
+        if let Some(config_version) = saved.promotion_hold {
+            core.hold.hold(config_version);
+        }
         core.saved = saved;
     }
 }
@@ -143,6 +146,7 @@ impl Consensus {
             FactAdditions::of_mut(&mut facts).raft_log_hangs = true;
         }
         self.add_bounds(&mut facts);
+        self.hold.annotate(self.agreed.cluster(), &mut facts);
         self.requests.annotate(&mut facts);
         self.continuity.annotate(&context_of!(self), &self.gossip, self.raft.voters(), &mut facts);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
@@ -174,6 +178,9 @@ impl Consensus {
             self.evidence.seen.observe(&ctx, &facts);
             self.saved.position.take_if(|saved| is_replaced(saved, ctx.cluster, &facts));
             self.continuity.observe(&facts);
+            if ctx.cluster.members.contains_key(&facts.raft_id) {
+                self.hold.observe(ctx.cluster, &facts);
+            }
             self.gossip.receive(&ctx, &mut self.out, facts);
         }
     }

@@ -50,6 +50,7 @@ use crate::cluster::failover::bounds::saved::SavedBounds;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::known_keys::KnownKeys;
 use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::standby_cluster::hold;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
 use crate::config::{Dynamic, DynamicAdditions};
@@ -81,6 +82,8 @@ pub struct Consensus {
     evidence: Evidence,
     /// The WAL positions that an earlier daemon run has saved.
     saved: SavedBounds,
+    /// Whether the promotion of this standby cluster is held.
+    hold: hold::Tracker,
     /// Whether the other site may have taken over.
     continuity: Continuity,
     /// The start time of this daemon run and the Raft log index that it must apply to catch up.
@@ -134,6 +137,7 @@ impl Consensus {
             arbiter: None,
             evidence: Evidence::default(),
             saved: SavedBounds::default(),
+            hold: hold::Tracker::default(),
             continuity: Continuity::default(),
             returned: log.as_ref().map(|log| (now, log.last().0)),
             has_forked_log: false,

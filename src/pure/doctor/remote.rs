@@ -15,7 +15,7 @@ fn held_promotion(snapshot: &Snapshot) -> Option<Finding> {
     let section = snapshot.dynamic.standby_cluster.as_ref()?;
     let text = "the promotion of this standby cluster is held, because the other site accepted \
                 writes after the request";
-    hold::is_held(&snapshot.view.cluster)
+    hold::is_held(&snapshot.view.cluster, leader(snapshot).or(snapshot.facts()))
         .then(|| warning("held_promotion", text, hold::remedy(section)))
 }
 

@@ -40,7 +40,7 @@ pub(super) fn remote(snapshot: &Snapshot) -> Option<Remote> {
         }),
         handover_token: token.map(ToString::to_string),
         promotion_waits_for: waits_for(snapshot),
-        promotion_hold: hold::is_held(cluster).then_some(cluster.config_version),
+        promotion_hold: hold::held_version(cluster, leader(snapshot)),
     })
 }
 

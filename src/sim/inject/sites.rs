@@ -24,8 +24,9 @@ use surus_pure::flow::node::State;
 const LATE_EDIT_MS: Millis = 40_000;
 /// The time after the end of the faults within which diverged members must be repaired, in ms.
 const REPAIR_MS_MAX: Millis = 100_000;
-/// The time after which a refused promotion must no longer take effect, in ms.
-const REFUSAL_MS: Millis = 1_000;
+/// The time after which a refused promotion must no longer take effect, in ms. The members save
+/// the hold in their next round, which begins within a second.
+const REFUSAL_MS: Millis = 1_500;
 
 /// Lets the other site's clients write and advances any role swap.
 pub fn remote_writes(world: &mut World) {
@@ -47,9 +48,17 @@ pub fn remote_writes(world: &mut World) {
 /// Repeats a held promotion once the operator has stopped the writes of the other site.
 fn repeat_held_promotion(world: &mut World) {
     let is_wanted = !world.remote.writable && world.remote.change != RoleSwap::Returning;
-    if is_wanted && world.checks.state.as_ref().is_some_and(hold::is_held) {
+    if is_wanted && is_held(&world.hosts) {
         handover::send(world, Command::PromoteCluster { order: Order::default() });
     }
+}
+
+/// Returns true if the most current member shows the operator that the promotion is held.
+fn is_held(hosts: &[Host]) -> bool {
+    newest(hosts).is_some_and(|core| {
+        let mut reports = core.received_facts().values();
+        reports.any(|report| hold::is_held(core.cluster(), Some(&report.facts)))
+    })
 }
 
 /// Begins an outage of the other site. In a run that removes `standby_cluster` by mistake, the
@@ -57,8 +66,7 @@ fn repeat_held_promotion(world: &mut World) {
 pub(super) fn remote_fails(world: &mut World) {
     let mut faults = world.ctx.plan.faults.iter();
     let slips = faults.any(|(_, fault)| matches!(fault, Fault::SectionSlips { .. }));
-    let is_held = world.checks.state.as_ref().is_some_and(hold::is_held);
-    if !slips || is_held || refusal_ms(world) >= REFUSAL_MS {
+    if !slips || refusal_ms(world) >= REFUSAL_MS {
         world.remote.up = false;
     }
 }
@@ -70,8 +78,7 @@ fn refusal_ms(world: &mut World) -> Millis {
     let arbiter = world.arbiter().filter(works).and_then(|at| world.hosts[at].daemon.as_ref());
     let is_refused = arbiter.is_some_and(|daemon| {
         let (core, cluster) = (&daemon.core, daemon.core.cluster());
-        let is_idle = core.group().is_some_and(|group| group.log().last().0 == cluster.applied);
-        let is_current = is_idle && cluster.applied == world.checks.applied;
+        let is_current = cluster.applied == world.checks.applied;
         let polls = core.received_facts().values().filter_map(|it| it.facts.remote.as_deref());
         let mut polls = polls.filter(|poll| poll.config_version == cluster.config_version);
         let finds_primary = polls.any(|poll| cluster.has_other_primary(poll));
@@ -242,7 +249,7 @@ pub fn hand_over(world: &mut World) {
 /// the other site. Returns true while that may still happen.
 fn awaits_repair(world: &mut World) -> bool {
     let follows = newest(&world.hosts).is_some_and(|core| {
-        let is_promoting = core.dynamic().leaves_standby && !hold::is_held(core.cluster());
+        let is_promoting = core.dynamic().leaves_standby && !is_held(&world.hosts);
         core.cluster().standby.is_some() && !is_promoting
     });
     if !follows || !world.remote.writable {

@@ -1,5 +1,5 @@
-//! Saves the WAL positions that keep `maximum_lag_on_failover` and a handover token in force after
-//! every daemon has restarted. [`Saver`] decides when the file is written.
+//! Saves what keeps `maximum_lag_on_failover`, a handover token and the hold of a promotion in force
+//! after every daemon has restarted. [`Saver`] decides when the file is written.
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -44,6 +44,11 @@ impl Task for WalBounds {
         let Some(saved) = next_write(context, saver) else { return Ok(()) };
         let contents = saved.clone();
         blocking(move || saved_bounds::write(&state_dir, &contents)).await??;
+        if saver.has_new_hold(&saved) {
+            tracing::warn!(
+                "promotion of this standby cluster is held, because the other site accepts writes"
+            );
+        }
         saver.written(saved);
         Ok(())
     }

@@ -10,6 +10,7 @@ use super::slot_gap::SlotGap;
 use crate::cluster::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
+use crate::cluster::standby_cluster::hold;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The newer part of a member's report. [`FactAdditions::of`] returns it.
@@ -46,6 +47,9 @@ pub struct FactAdditions {
     /// The point of the handover by which this site became the primary site. The consensus sets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub handover: Option<HandoverPoint>,
+    /// Whether the promotion of this standby cluster is held. The consensus sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub promotion_hold: Option<hold::Record>,
     /// What the standbys of the other site show to a standby leader that finds no primary there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub remote_activity: Option<Activity>,

@@ -102,7 +102,7 @@ pub fn check_promotion(
     section: &StandbyCluster,
     leader: Option<&Facts>,
 ) -> Result<(), Problem> {
-    if hold::is_held(cluster) {
+    if hold::is_held(cluster, leader) {
         return Err(hold::problem(cluster, section, leader));
     }
     let remote = leader.and_then(|facts| facts.remote.as_deref());

@@ -1,55 +1,93 @@
 //! Holds a promotion that was requested while the other site accepted writes. The request would
 //! otherwise take effect in that site's next failover (P1).
 //!
-//! The arbiter stores the hold as a request whose token no cluster can reach. Every version
-//! therefore honors it, and replaces it with the next request or the restored section.
+//! The hold is not in the Raft log, because a new kind of entry would prevent a downgrade. Every
+//! member repeats the newest [`Record`] in its reports, and saves a hold in a file. A majority
+//! therefore knows of the hold after a restart or a change of the leader.
+use serde::{Deserialize, Serialize};
+
 use super::handover::Token;
 use crate::cluster::facts::{FactAdditions, Facts};
-use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Order};
 use crate::config::StandbyCluster;
 use crate::problem::{Problem, problem};
 
-/// The system identifier in the token of a held promotion. It is stored in the Raft log. The token
-/// of an operator has only digits in its place.
-const HELD: &str = "held";
-
-/// Returns true if `order` is the record of a held promotion.
-pub fn is_hold(order: &Order) -> bool {
-    order.token.as_ref().is_some_and(|token| token.system_identifier == HELD)
+/// A hold, or the end of all earlier holds. The greater of two records supersedes the other.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Record {
+    /// The version of the configuration under which a poll found a writable server, or with which
+    /// the operator repeated or canceled the request.
+    pub config_version: u64,
+    pub is_held: bool,
 }
 
-fn order(cluster: &ClusterState) -> Option<&Order> {
-    cluster.standby.as_ref()?.order.as_ref()
+/// Merges what one member learns about the hold from its log, its file and all reports.
+#[derive(Debug, Default)]
+pub(crate) struct Tracker {
+    newest: Record,
+    /// Whether there has been a hold. Otherwise the member reports nothing.
+    is_reported: bool,
 }
 
-/// Returns true if only another request can promote this standby cluster.
-pub fn is_held(cluster: &ClusterState) -> bool {
-    order(cluster).is_some_and(is_hold)
+impl Tracker {
+    /// Adopts a hold of the configuration with this version, unless it has ended.
+    pub(crate) fn hold(&mut self, config_version: u64) {
+        self.merge(Record { config_version, is_held: true });
+    }
+
+    fn merge(&mut self, record: Record) {
+        self.newest = self.newest.max(record);
+        self.is_reported |= record.is_held;
+    }
+
+    /// Ends the hold after a new request for a promotion, and in a state without a plain request.
+    pub(crate) fn state_changed(&mut self, cluster: &ClusterState, is_new_request: bool) {
+        if is_new_request || !has_plain_request(cluster) {
+            self.merge(Record { config_version: cluster.config_version, is_held: false });
+        }
+    }
+
+    /// Learns from the report of any member, including this one.
+    pub(crate) fn observe(&mut self, cluster: &ClusterState, facts: &Facts) {
+        if let Some(record) = FactAdditions::of(facts).promotion_hold {
+            self.merge(record);
+        }
+        if has_found_primary(cluster, facts) && has_plain_request(cluster) {
+            self.hold(cluster.config_version);
+        }
+    }
+
+    /// Adds the record to this member's report, which may itself cause a hold.
+    pub(crate) fn annotate(&mut self, cluster: &ClusterState, own: &mut Facts) {
+        self.observe(cluster, own);
+        if self.is_reported && cluster.standby.is_some() {
+            FactAdditions::of_mut(own).promotion_hold = Some(self.newest);
+        }
+    }
+}
+
+/// Returns true if a promotion is pending that has no token and is not forced.
+fn has_plain_request(cluster: &ClusterState) -> bool {
+    let Some(standby) = &cluster.standby else { return false };
+    let is_plain = standby.order.as_ref().is_none_or(|order| *order == Order::default());
+    is_plain && super::section(cluster.config.as_ref()).is_none()
+}
+
+/// Returns the version of the configuration at which the member with this `report` knows the
+/// pending promotion to be held. Only another request can then promote the cluster.
+pub fn held_version(cluster: &ClusterState, report: Option<&Facts>) -> Option<u64> {
+    let record = FactAdditions::of(report?).promotion_hold?;
+    (record.is_held && has_plain_request(cluster)).then_some(record.config_version)
+}
+
+/// Returns true if the member with this `report` knows the pending promotion to be held.
+pub fn is_held(cluster: &ClusterState, report: Option<&Facts>) -> bool {
+    held_version(cluster, report).is_some()
 }
 
 /// Returns the handover token of the pending promotion, if it has one.
 pub fn awaited_token(cluster: &ClusterState) -> Option<&Token> {
-    order(cluster).filter(|order| !is_hold(order))?.token.as_ref()
-}
-
-/// Returns the command that holds the pending promotion, if one of the `reports` calls for it.
-///
-/// The command has no precondition. It must directly follow the last entry that `cluster` has
-/// applied, because it would otherwise replace a newer request.
-pub(crate) fn due_command<'a>(
-    cluster: &ClusterState,
-    mut reports: impl Iterator<Item = &'a Facts>,
-) -> Option<Command> {
-    let standby = cluster.standby.as_ref()?;
-    let is_plain = standby.order.as_ref().is_none_or(|order| *order == Order::default());
-    let is_requested = super::section(cluster.config.as_ref()).is_none();
-    if !is_requested || !is_plain || !reports.any(|facts| has_found_primary(cluster, facts)) {
-        return None;
-    }
-    let token = Token { system_identifier: HELD.into(), ..Token::default() };
-    let order = Order { token: Some(token), even_if_remote_writes: false };
-    Some(Command::PromoteCluster { order })
+    cluster.standby.as_ref()?.order.as_ref()?.token.as_ref()
 }
 
 /// Returns true if a writable server has answered a poll that began after the request. Advancing

@@ -112,59 +112,83 @@ fn leader(cluster: &ClusterState, accepts_writes: Option<bool>) -> Facts {
     Facts { sql: Some(own(100)), remote, ..Facts::default() }
 }
 
-fn hold_for(cluster: &ClusterState, report: &Facts) -> Option<Command> {
-    hold::due_command(cluster, [report].into_iter())
+/// Returns the report that a member with this `tracker` sends after a poll.
+fn reported(tracker: &mut hold::Tracker, cluster: &ClusterState, mut report: Facts) -> Facts {
+    tracker.annotate(cluster, &mut report);
+    report
+}
+
+fn causes_hold(cluster: &ClusterState, report: &Facts) -> bool {
+    let report = reported(&mut hold::Tracker::default(), cluster, report.clone());
+    hold::is_held(cluster, Some(&report))
+}
+
+/// Checks the promotion for a leader with this `tracker`, after the loss of the other site.
+fn check_after_loss(tracker: &mut hold::Tracker, cluster: &ClusterState) -> Result<(), Problem> {
+    let section = cluster.dynamic().standby_cluster.expect("the cluster follows a remote");
+    let report = reported(tracker, cluster, leader(cluster, None));
+    activity::check_promotion(cluster, &section, Some(&report))
 }
 
 #[test]
 fn promotion_is_held_only_for_a_primary_that_answers_after_a_plain_request() {
     let mut cluster = cluster();
     let earlier = leader(&cluster, Some(true));
-    assert_eq!(hold_for(&cluster, &earlier), None, "there is no request");
+    assert!(!causes_hold(&cluster, &earlier), "there is no request");
     edit(&mut cluster);
-    assert_eq!(hold_for(&cluster, &earlier), None, "the site may have been lost since");
-    let is_held = |cluster: &ClusterState, writes| hold_for(cluster, &leader(cluster, writes));
-    let held = [Some(true), Some(false), None].map(|writes| is_held(&cluster, writes).is_some());
+    assert!(!causes_hold(&cluster, &earlier), "the site may have been lost since");
+    let is_held = |cluster: &ClusterState, writes| causes_hold(cluster, &leader(cluster, writes));
+    let held = [Some(true), Some(false), None].map(|writes| is_held(&cluster, writes));
     assert_eq!(held, [true, false, false]);
 
     let mut unlisted = leader(&cluster, Some(false));
     FactAdditions::of_mut(&mut unlisted).unlisted_primary_responds = true;
-    assert!(hold_for(&cluster, &unlisted).is_some());
+    assert!(causes_hold(&cluster, &unlisted));
 
     for (token, even_if_remote_writes) in [("771:1:0/10".parse().ok(), false), (None, true)] {
         let order = Order { token, even_if_remote_writes };
         cluster.apply(12, Command::PromoteCluster { order });
-        assert_eq!(is_held(&cluster, Some(true)), None);
+        assert!(!is_held(&cluster, Some(true)));
     }
 }
 
 #[test]
-fn hold_lasts_until_the_request_is_repeated_or_canceled() {
-    let mut held = cluster();
-    edit(&mut held);
-    let command = hold_for(&held, &leader(&held, Some(true))).expect("the promotion is held");
-    let token = json!({"system_identifier": "held", "timeline": 0, "lsn": 0});
-    let stored = json!({"order": {"token": token, "even_if_remote_writes": false}});
-    assert_eq!(json!(command), json!({"PromoteCluster": stored}));
-    held.apply(12, command);
-    held.apply(13, Command::PatchConfig { patch: json!({"ttl": 9}) });
-    assert_eq!(hold::awaited_token(&held), None);
-
-    let after_loss = |cluster: &ClusterState| {
-        let section = cluster.dynamic().standby_cluster.expect("the cluster follows a remote");
-        activity::check_promotion(cluster, &section, Some(&leader(cluster, None)))
-    };
-    let why = after_loss(&held).expect_err("the promotion is held");
+fn hold_lasts_until_the_request_is_repeated() {
+    let (mut cluster, mut tracker) = (cluster(), hold::Tracker::default());
+    edit(&mut cluster);
+    let held = reported(&mut tracker, &cluster, leader(&cluster, Some(true)));
+    cluster.apply(13, Command::PatchConfig { patch: json!({"ttl": 9}) });
+    tracker.state_changed(&cluster, false);
+    let why = check_after_loss(&mut tracker, &cluster).expect_err("the promotion is held");
     assert!(why.says("promote-cluster` again") && why.says("--host a --port 5433`"), "{why}");
-    let earlier_version = check_promotion(&held, Some(&polled(&held, None)));
-    assert!(earlier_version.is_err());
 
-    let mut repeated = held.clone();
-    repeated.apply(14, Command::PromoteCluster { order: Order::default() });
-    assert_eq!(after_loss(&repeated), Ok(()));
-    let patch = json!({"standby_cluster": {"host": "a", "port": 5433}});
-    held.apply(14, Command::PatchConfig { patch });
-    assert!(!hold::is_held(&held) && !held.dynamic().leaves_standby);
+    let mut absent = hold::Tracker::default();
+    absent.observe(&cluster, &held);
+    assert!(check_after_loss(&mut absent, &cluster).is_err(), "the next leader knows the hold");
+
+    cluster.apply(14, Command::PromoteCluster { order: Order::default() });
+    tracker.state_changed(&cluster, true);
+    tracker.observe(&cluster, &held);
+    assert_eq!(check_after_loss(&mut tracker, &cluster), Ok(()), "a late report holds nothing");
+
+    // This member has received a snapshot instead of the entry with the request.
+    absent.state_changed(&cluster, false);
+    absent.observe(&cluster, &reported(&mut tracker, &cluster, Facts::default()));
+    assert_eq!(check_after_loss(&mut absent, &cluster), Ok(()));
+}
+
+#[test]
+fn saved_hold_of_a_canceled_request_does_not_hold_the_next_one() {
+    let (mut cluster, mut tracker) = (cluster(), hold::Tracker::default());
+    edit(&mut cluster);
+    tracker.hold(cluster.config_version);
+    assert!(check_after_loss(&mut tracker, &cluster).is_err());
+    let section = json!({"host": "a", "port": 5433});
+    for (index, section) in [(14, section), (15, Value::Null)] {
+        cluster.apply(index, Command::PatchConfig { patch: json!({"standby_cluster": section}) });
+        tracker.state_changed(&cluster, false);
+    }
+    assert_eq!(check_after_loss(&mut tracker, &cluster), Ok(()));
 }
 
 /// Spec: PA-45, SC-35.

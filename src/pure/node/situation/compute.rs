@@ -1,7 +1,7 @@
 //! Computes the situation from its sources.
 use jiff::Timestamp;
 
-use super::rollout::{needs_primary, rollout_status};
+use super::rollout::{has_lost_server, needs_primary, rollout_status};
 use super::standby_cluster::standby_status;
 use super::upstream::{clone_offers, timeline_behind_since, timeline_diverged_from, upstream};
 use super::{
@@ -219,7 +219,7 @@ fn hand_over(s: &Sources, lease: &LeaseStatus) -> Option<HandOver> {
     let is_addressed = request.leader.as_deref().is_none_or(|leader| leader == own);
     let at = time_of(&request);
     let stale = at.is_some_and(|at| is_stale(at, s.wall_clock, s.dynamic.loop_wait_ms));
-    if !is_addressed || stale || paused && at.is_some() {
+    if !is_addressed || stale || paused && at.is_some() || has_lost_server(s) {
         return Some(HandOver { request, candidate: None });
     }
     let named = |candidate: &Candidate| {
@@ -256,7 +256,7 @@ fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
         Some(s.cluster.check_demotion_point_replayed(sql).is_ok())
     };
     let own = s.heard.get(&s.own)?;
-    let is_promoting = s.dynamic.leaves_standby && !hold::is_held(s.cluster);
+    let is_promoting = s.dynamic.leaves_standby && !hold::is_held(s.cluster, Some(own));
     // A member on an older timeline may have diverged, and a demoted site cannot repair it (P11).
     let token = hold::awaited_token(s.cluster);
     let lacks_timeline =

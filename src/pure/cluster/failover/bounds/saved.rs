@@ -16,6 +16,10 @@ pub struct SavedBounds {
     pub cluster_id: String,
     pub position: Option<SavedPosition>,
     pub handover: Option<HandoverPoint>,
+    /// The version of the configuration at the last hold of a promotion. The Raft log shows whether
+    /// that hold has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion_hold: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,9 +1,10 @@
-//! Decides when a member saves the primary's position and the point of a handover.
+//! Decides when a member saves the primary's position, the point of a handover, and the hold of a
+//! promotion.
 //!
-//! A member writes at most once per `ttl`. It writes a position only if the primary has advanced
-//! and a possible candidate lags or is silent. It does so even if the saved position already
-//! excludes that candidate. The candidate may pass the position just before a power failure, or
-//! replay the archive afterwards.
+//! A member writes at most once per `ttl`, except for a new hold. It writes a position only if the
+//! primary has advanced and a possible candidate lags or is silent. It does so even if the saved
+//! position already excludes that candidate. The candidate may pass the position just before a power
+//! failure, or replay the archive afterwards.
 use super::lower_bound::is_replaced;
 use super::saved::{SavedBounds, SavedPosition};
 use crate::cluster::Millis;
@@ -11,6 +12,7 @@ use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::backlog::streaming_lag;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::lost_wal::standby_position;
+use crate::cluster::standby_cluster::hold;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
 use crate::postgres::wal::lsn::Lsn;
@@ -59,7 +61,10 @@ impl Saver {
             .members()
             .filter_map(|facts| FactAdditions::of(facts).handover)
             .find(|point| point.applies_to(observed.cluster, &observed.cluster.timelines));
-        if position.is_none() && (handover.is_none() || handover == self.saved.handover) {
+        let has_new_handover = handover.is_some() && handover != self.saved.handover;
+        let holds = observed.members().map(|it| hold::held_version(observed.cluster, Some(it)));
+        let promotion_hold = holds.fold(self.saved.promotion_hold, Option::max);
+        if position.is_none() && !has_new_handover && promotion_hold == self.saved.promotion_hold {
             return None;
         }
         self.ready_at = now + observed.dynamic.ttl_ms;
@@ -67,11 +72,21 @@ impl Saver {
             cluster_id: self.saved.cluster_id.clone(),
             position: position.or_else(|| self.saved.position.clone()),
             handover: handover.or(self.saved.handover),
+            promotion_hold,
         })
+    }
+
+    /// Returns true if `contents` have a hold that the file lacks.
+    pub fn has_new_hold(&self, contents: &SavedBounds) -> bool {
+        contents.promotion_hold > self.saved.promotion_hold
     }
 
     /// Records that the file now has these contents.
     pub fn written(&mut self, saved: SavedBounds) {
+        // The operator may repeat the request at once, and the next hold must not wait.
+        if self.has_new_hold(&saved) {
+            self.ready_at = 0;
+        }
         self.saved = saved;
     }
 }

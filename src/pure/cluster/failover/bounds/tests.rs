@@ -181,7 +181,11 @@ fn failed_write_is_repeated_after_ttl() {
 fn only_running_primary_lowers_position_in_file() {
     let file = |cluster_id: &str| {
         let position = Some(position(900));
-        Saver::new(SavedBounds { cluster_id: cluster_id.into(), position, handover: None })
+        Saver::new(SavedBounds {
+            cluster_id: cluster_id.into(),
+            position,
+            ..SavedBounds::default()
+        })
     };
     let last_leader = LastLeader { epoch: 4, on: 3, at: Lsn(300), left: None };
     let was_cut_off = [Facts { last_leader, ..standby(2, 3, 300) }];
@@ -208,7 +212,7 @@ fn handover_is_saved_once() {
 #[test]
 fn damaged_or_newer_file_is_rejected() {
     let position = Some(position(900));
-    let saved = SavedBounds { cluster_id: "c".into(), position, handover: None };
+    let saved = SavedBounds { cluster_id: "c".into(), position, ..SavedBounds::default() };
     let text = saved.to_text();
     assert_eq!(SavedBounds::parse(&text), Ok(saved));
     let newer = text.replace(r#""version":1"#, r#""version":2"#);
