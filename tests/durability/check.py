@@ -1,7 +1,16 @@
 #!/usr/bin/env python3
 """Checks in the trace of one node that every change is flushed before anything relies on it.
 
-Prints the violations and fails if there are any. docs/dev/testing.md states the rules.
+Prints the violations and fails if there are any. The rules assume no more than POSIX does:
+
+- Before a journal record of a finished operation, a change of a marker, or a server start, every earlier write, new
+  name and deletion must have been flushed.
+- A marker must have been flushed before the next change, and a new symlink before a file behind it.
+- Before a rename, the file's contents must have been flushed, unless the data is marked as unfinished.
+- Before a deletion, what the deleting thread has written must have been flushed, with the same exception.
+- Before the acknowledgment of a commit, the database must have been flushed.
+
+VOLATILE lists the exempt files. The writes of a running server are not checked.
 """
 
 import argparse

@@ -1,6 +1,9 @@
 #!/usr/bin/env python3
 """Starts Kubernetes with three nodes in private namespaces, runs a command there, and removes everything.
 
+It runs etcd, the control plane, kube-proxy, CoreDNS, and three kubelets with containerd, and changes no setting of the
+machine.
+
 Needs root and Debian. The network has no default route. In the command's environment, kubectl and helm act as the
 administrator of the namespace `db`, and `--kubeconfig $LAB/admin.conf` has all rights. Logs stay in $LAB.
 """

@@ -1,7 +1,21 @@
 #!/usr/bin/env python3
 """Follows docs/kubernetes.md on real Kubernetes nodes, and then breaks pods and nodes. Needs root and Debian.
 
-Each scenario installs the chart anew. The write pauses are printed, but not checked.
+Each scenario installs the chart anew, as the administrator of one namespace and with an arbitrary UID. A client writes
+through the Service, and each step must end with ready pods and every acknowledged row. The write pauses are printed,
+but not checked.
+
+    Scenario         PostgreSQL  Subject
+    upgrades         Debian's    Changed and refused values
+    pod_failures     18          Drains, deleted pods and lost volumes
+    node_failures    18          Partitions, power failures and stalls, also while the API server is frozen
+    operations       13          Scaling, backups to SeaweedFS, a restore and a major upgrade
+    mistakes         Debian's    Repairs of wrong values and a full volume, new passwords and larger claims
+    earlier_release  Debian's    An upgrade from the chart of 0.6.0, a clone, and the loss of all volumes
+    gitops           Debian's    The order of Argo CD's phases, and `kubectl apply`
+
+chart.py and job.py check the templates and the Jobs without a cluster, as part of the lints. clone.py creates the
+manual's clones in the part `backup`.
 """
 
 import argparse

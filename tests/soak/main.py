@@ -1,12 +1,22 @@
 #!/usr/bin/env python3
 """Puts a cluster through stalls, maintenance and failures while pgbench runs. Needs root and Debian.
 
-Three members run in synchronous mode with the manual's pgBackRest, PgBouncer and HAProxy. Each round performs every
-event once, in random order. The test fails if an acknowledged commit is lost, if an event interrupts a client or
-changes the primary without need, or if `surus doctor` reports a risk at the end.
+Three database hosts and one application host boot with systemd-nspawn, on this machine's Debian release. The members
+run in synchronous mode with the default timings, and with the manual's recipes for pgBackRest, PgBouncer and HAProxy.
+pgbench writes about 30 transactions per second through the poolers and HAProxy.
 
-With --sites, a cluster and its standby cluster go through handovers, rehearsals and failures instead. The test fails if
-a member has the wrong rows or needs a new copy, if both sites or neither accept writes, or if a restore lacks a commit.
+Each round performs every event once, in an order that the seed determines: stalls of 7 s and 20 s, a connection storm,
+a backup, a drill, a rolling restart, a switchover, the loss of the primary and a stop of all hosts. Only the last two
+may interrupt a client of PgBouncer, and no event may change the primary without need. After each event, both replicas
+must stream and every client must commit again. At the end, `surus doctor` must find no risk, and every member must have
+every acknowledged commit. The default duration is 20 minutes. The logs are saved in target/soak-logs.
+
+--sites sets up a cluster and its standby cluster with the manual's commands, each with three members in quorum mode,
+and one pgBackRest repository. One round has a rehearsal, complete, interrupted and abandoned handovers, a restore, and
+the loss of a leader, a host and the whole site on either side. After each event, all members must have the same rows,
+including every acknowledged row that the event may not lose. Exactly one site must accept writes, the standby cluster
+must use its slot, and only a new member may have made a copy. At the end, pgBackRest alone must restore the latest
+commit from the oldest and from the newest backup.
 """
 
 import argparse

@@ -1,7 +1,16 @@
 """Moves a Patroni cluster to Surus, back to Patroni, and to Surus again, by the steps of docs/from-patroni.md.
 
-Each move must restart no server, end no session, lose no commit and change no setting. Run this file with the
-interpreter that scripts/install-patroni creates:
+The cluster has synchronous mode, a physical and a logical permanent slot, and parameters and rules that exist only in
+the dynamic configuration. A client writes throughout. An edit follows each move, and a switchover under Patroni
+precedes each move to Surus.
+
+After each move, no server may have restarted, the client's session must be open, and every acknowledged row must be on
+all nodes and have been decoded from the logical slot. The test also compares the dynamic configuration, the history,
+`pg_settings`, `pg_hba_file_rules`, the slots and the synchronous standby, and searches PostgreSQL's log for settings
+that changed temporarily. baseline.py lists the permitted changes. No replica may reconnect after Patroni has started.
+The longest write pause is printed but not checked.
+
+Run this file with the interpreter that scripts/install-patroni creates:
 
     target/patroni/bin/python tests/patroni/migration/run.py target/debug/surus
 """

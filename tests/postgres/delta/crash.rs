@@ -1,6 +1,11 @@
 //! Interrupts the copier before each step that changes the local data.
 //!
 //! The steps come from a trace of a complete run, so a new step of the copier is tested as well.
+//! The copier is killed before each call that changes or flushes `pg_control` or `backup_label`,
+//! and before one call of every other kind. Without `SURUS_ALL`, three of these calls are used. A
+//! power failure keeps either the unflushed file contents or the unflushed metadata of an ext4 file
+//! system. The directory must then be unchanged, unable to start, or correct, and another run must
+//! complete the copy.
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
