@@ -3,6 +3,10 @@
 #
 # A series can disappear with the failure that it describes, and a comparison with a missing series
 # has no result. The rules therefore exclude the healthy state with `unless`.
+#
+# A daemon that is down exports no metric, so the rules recognize a cluster by its earlier samples.
+# If you monitor several clusters and one of them has had no sample for a week, only SurusMemberDown
+# fires for that cluster.
 groups:
   - name: surus
     rules:

@@ -14,14 +14,17 @@ lint_without_build() {
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
         packaging/helm/scripts/*.sh tests/kubernetes/node.sh
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,durability,kubernetes,patroni/migration,soak} \
-        tests/watchdog benches/{copy,pooler}
+        tests/{manual,watchdog} benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
     check "${mypy[@]}" tests/durability
+    check "${mypy[@]}" tests/manual
     MYPYPATH=tests/package check "${mypy[@]}" tests/backup
     MYPYPATH=tests/package check "${mypy[@]}" tests/watchdog
     MYPYPATH=tests/backup:tests/package check "${mypy[@]}" tests/soak
     MYPYPATH=tests/patroni/migration check "${mypy[@]}" --follow-imports silent benches/pooler
+    # The web view's JavaScript: no `innerHTML` or `eval`, and the JSDoc types in strict mode. Only these checks need
+    # Node.js. After changing a version in scripts/install-test-programs, remove target/lint-js.
     NODE_PATH=$node_modules check "$node_modules/.bin/eslint" --config .config/eslint.cjs src/host/rest/ui/assets
     check "$node_modules/.bin/tsc" --project .config/tsconfig.json
     ! wants helm || check "$target/lint/bin/python" tests/kubernetes/chart.py

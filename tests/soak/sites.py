@@ -161,7 +161,7 @@ class Sites(Lab):
             rules = textwrap.dedent(read_config(host, r"pg_hba:\n((?: +- .*\n)+)"))
             return re.sub(r"( *)# Keep the \w+ rules.\n", lambda found: textwrap.indent(rules, found[1]), example)
 
-        change, init, bootstrap = backup.blocks("Set up a standby cluster", STANDBY)
+        change, init, bootstrap, _ = backup.blocks("Set up a standby cluster", STANDBY)
         source = self.a.any_host()
         source.run("cat >change.yml", stdin=with_rules(change, source))
         self.follow(self.a, "sudo surus ctl edit-config --apply change.yml --force")

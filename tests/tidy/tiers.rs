@@ -23,6 +23,7 @@ impl Checkout {
                      scripts/install-postgresql-19 packaging/licenses.py \
                      .ci/run scripts/package target/debug/surus target/release/surus \
                      tests/backup/run.py tests/kubernetes/run.py tests/soak/main.py \
+                     tests/manual/run.py \
                      tests/watchdog/run.py target/lint/bin/python \
                      target/conda/actionlint/bin/actionlint target/conda/rust-1.0/bin/cargo \
                      target/lint/bin/mypy target/lint/bin/ruff target/patroni/bin/python \

@@ -1,4 +1,16 @@
 # Adds Surus to the official PostgreSQL image. Put Surus's .deb into this directory before you build.
+#
+# Requirements in a restricted container:
+# - Any UID, such as `user: 1000`: The UID can write to the volume, and owns any data in it. Keep the entry point, which
+#   uses nss_wrapper to give the UID the name postgres. Under root, it gives the volume to postgres and continues as
+#   that user.
+# - Read-only root file system: /run/postgresql is writable, for example with `tmpfs: [/run/postgresql]` or an emptyDir.
+#   `surus ctl edit-config` with an editor also needs /tmp.
+# - Passwords in files: Your own /etc/surus/surus.yml has a `password_file` for each password. Mount a Kubernetes Secret
+#   with `defaultMode: 0440`; `surus doctor` warns about the default mode, 0644.
+# - fsGroup: At each start, Surus removes the group's excess permissions from the data directory and the server key in
+#   it, postgresql.pgpass and raft.data_dir. Keep other private keys in a Secret, because PostgreSQL accepts group
+#   access only to a key that root owns.
 ARG POSTGRES_VERSION=18
 FROM postgres:${POSTGRES_VERSION}
 

@@ -1,0 +1,64 @@
+"""A cluster sets up pgBackRest, is restored to a point in time, and is cloned."""
+
+import time
+
+from cluster_story import make_primary, members, start_cluster
+from hosts import Host, Lab, wait_until
+from pages import DOCS, Manual
+
+PAGE = "backup.md"
+RECIPE = (DOCS / "recipes/pgbackrest.conf").read_text()
+
+
+def use_repository(manual: Manual, host: Host) -> None:
+    """A directory that all hosts share stands in for the NFS server."""
+    host.run("cat >/etc/pgbackrest.conf", stdin=RECIPE)
+    host.run("install -d -o postgres repository && mount --bind repository /var/lib/pgbackrest")
+    postgresql, key, restore = manual.block(PAGE, "on_cutover").partition("\nrestore:")
+    host.edit_config("^postgresql:$", f"{key}{restore}{postgresql}")
+
+
+def take_first_backup(manual: Manual, pg1: Host, pg2: Host) -> None:
+    heading = "Set up pgBackRest"
+    pg1.run(manual.block(PAGE, "archive.yml"))
+    pg1.run(manual.command(PAGE, heading, "stanza-create").text)
+    wait_until("the restart is pending", lambda: all(row.get("Pending restart") for row in members(pg1).values()))
+    manual.command("maintenance.md", "Restart PostgreSQL", "--rolling").show(pg1, "^Plan", "^Success")
+    make_primary(pg2)
+    pg2.run(manual.command(PAGE, heading, "backup").text)
+
+
+def clone(manual: Manual, lab: Lab) -> None:
+    (t1,) = lab.add_cluster("surus init --scope test t1=10.0.2.1")
+    t1.run("cat >/etc/pgbackrest.conf", stdin=RECIPE.replace("postgresql/main", "postgresql/test"))
+    t1.run("mkdir /mnt/origin && mount --bind -o ro repository /mnt/origin")
+    t1.edit_config("^bootstrap:\n", manual.block(PAGE, "/mnt/origin"))
+    t1.start()
+    t1.wait("leader")
+    log = manual.command("flows.md", "Bootstrap from a backup", "journalctl")
+    steps = ["with pgbackrest", "to recover", "inherited archive_command", "recovery stopped", "as the primary"]
+    manual.report(log, t1, *steps, "initialized")
+
+
+def restore(manual: Manual, pg1: Host, pg2: Host) -> None:
+    heading = "Restore to a point in time"
+    pg2.sql("CREATE TABLE orders (id int)")
+    # pgBackRest compares the target with the end of the backup to the second.
+    time.sleep(2)
+    target = pg2.sql("SELECT date_trunc('second', now())")
+    pg2.sql("DROP TABLE orders")
+    start = manual.command(PAGE, heading, "--to-time").using("'.*'", f"'{target}'")
+    start.show(pg1, "^Plan", "^Ready", "^Next")
+    manual.command(PAGE, heading, "--switch").show(pg1, "^Plan", "^Success")
+
+
+def run(manual: Manual, lab: Lab) -> None:
+    pg1, pg2, _ = hosts = lab.add_cluster(manual.command("first-cluster.md", "Create the cluster", "init").text)
+    for host in hosts:
+        use_repository(manual, host)
+    start_cluster(hosts)
+    take_first_backup(manual, pg1, pg2)
+    clone(manual, lab)
+    manual.command(PAGE, "Test the backups", "--verify").show(pg1, "^Plan", "^Success")
+    pg1.wait("streaming=2")
+    restore(manual, pg1, pg2)
