@@ -1,5 +1,7 @@
 //! Tracks the long steps that are running, so that the node reports the measure that decides whether
 //! they continue. The rule is in [`surus_pure::cluster::progress`].
+pub(crate) mod commands;
+
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 

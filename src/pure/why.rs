@@ -1,5 +1,6 @@
 //! Builds the responses of `GET /why`, which explain the last change of primary, a missing primary,
 //! and whether each member could be promoted. `surus ctl why` prints them.
+mod advice;
 pub(crate) mod change;
 mod cutover;
 pub mod diagnosis;
@@ -10,6 +11,7 @@ pub(crate) mod outage;
 mod promotion;
 #[cfg(test)]
 mod tests;
+pub mod wait;
 
 use std::collections::BTreeMap;
 
@@ -64,8 +66,21 @@ pub fn out_of_service(snapshot: &Snapshot, trusted: bool) -> BTreeMap<String, Di
         let mut found = diagnosis::diagnose(snapshot, *id)?;
         if !trusted {
             (found.description, found.error) = (without_output(&found.description).into(), None);
+            found.last_lines.clear();
         }
         Some((member.name.clone(), found))
+    });
+    found.collect()
+}
+
+/// Returns the waits that [`out_of_service`] does not include, by the member's name.
+pub fn waits(snapshot: &Snapshot, trusted: bool) -> BTreeMap<String, Vec<Diagnosis>> {
+    let found = snapshot.view.cluster.members.iter().filter_map(|(id, member)| {
+        let mut waits = diagnosis::other_waits(snapshot, *id);
+        if !trusted {
+            waits.iter_mut().for_each(|wait| wait.last_lines.clear());
+        }
+        (!waits.is_empty()).then(|| (member.name.clone(), waits))
     });
     found.collect()
 }

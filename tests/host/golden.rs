@@ -137,6 +137,12 @@ fn dumps_of_all_releases_can_be_replayed() {
             // Exit code 1 means that this version would decide some transition differently.
             let is_read = matches!(output.status.code(), Some(0 | 1));
             assert!(is_read && !output.stdout.is_empty(), "{release} {name}: {output:?}");
+            let text = String::from_utf8_lossy(&output.stdout);
+            let members = text.split_once("\nMembers at the time of the dump\n");
+            let members = members.unwrap_or_else(|| panic!("{release} {name}: {text}")).1;
+            let has_state = members.contains("primary, running") == (name == "running-dump.json");
+            assert!(has_state && members.contains("  n2: "), "{release} {name}: {members}");
+            assert!(members.contains("flow node: "), "{release} {name}: {members}");
         }
     }
 }

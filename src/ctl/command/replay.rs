@@ -15,6 +15,7 @@ use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::replay::history::{History, Transition, parse_json};
 use surus_pure::replay::{Outcome, Replay};
+use surus_pure::web_view::{Recording, recorded_members};
 
 /// `surus replay …`
 #[derive(Args, Debug)]
@@ -43,12 +44,20 @@ pub struct ReplayArgs {
 /// Runs `surus replay` and returns the exit code: 0 on success, 1 if the current code decides
 /// differently or the recordings differ, and 2 if a file cannot be read.
 pub fn run(args: &ReplayArgs) -> i32 {
-    let done = read(args, &args.files).and_then(|one| match &args.diff {
+    let mut recording = Ok(Recording::default());
+    let done = read(args, &args.files, |text| add_to(&mut recording, text));
+    let done = done.and_then(|one| match &args.diff {
         Some(other) => {
-            let other = read(args, std::slice::from_ref(other))?;
+            let other = read(args, std::slice::from_ref(other), |_| ())?;
             Ok(print_divergence(&one.history, &other.history))
         }
-        None => Ok(show(&one, args).unwrap_or(0)),
+        None => {
+            let code = show(&one, args).unwrap_or(0);
+            if args.until.is_none() {
+                show_members(recording, args).ok();
+            }
+            Ok(code)
+        }
     });
     done.unwrap_or_else(|error| {
         eprintln!("{}", printable(&error.to_string()));
@@ -56,10 +65,29 @@ pub fn run(args: &ReplayArgs) -> i32 {
     })
 }
 
-fn read(args: &ReplayArgs, files: &[PathBuf]) -> Result<Timeline, Problem> {
+/// Adds a file to the recording, or replaces the recording with the error. The timeline of such a
+/// file may still be readable.
+fn add_to(recording: &mut Result<Recording, Problem>, text: &str) {
+    if let Ok(so_far) = recording
+        && let Err(problem) = so_far.add(text)
+    {
+        *recording = Err(problem);
+    }
+}
+
+/// Reads the files, and passes the text of each dump to `on_file`. A file may be a pipe.
+fn read(
+    args: &ReplayArgs,
+    files: &[PathBuf],
+    mut on_file: impl FnMut(&str),
+) -> Result<Timeline, Problem> {
     let (mut timeline, mut scope) = (Timeline::default(), None);
     for path in files {
-        let file = parse_json(&read_json(path, RECORDING_BYTES_MAX)?).context(path.display())?;
+        let text = read_json(path, RECORDING_BYTES_MAX)?;
+        let file = parse_json(&text).context(path.display())?;
+        if file.get("surus_history").is_none() {
+            on_file(&text);
+        }
         let own = dumps_in(&file).first().map(|dump| dump["config"]["scope"].clone());
         if *scope.get_or_insert(own.clone()) != own {
             return Err(problem!(
@@ -142,6 +170,20 @@ fn show(timeline: &Timeline, args: &ReplayArgs) -> io::Result<i32> {
     };
     writeln!(out, "{count} transitions: {verdict}")?;
     Ok(i32::from(mismatches > 0))
+}
+
+/// Prints the state and the diagnosis of each member at the time of the dump.
+fn show_members(recording: Result<Recording, Problem>, args: &ReplayArgs) -> io::Result<()> {
+    let mut out = Printable(io::stdout().lock());
+    let mut members = match recording.and_then(|recording| recorded_members(&recording)) {
+        Ok(members) => members,
+        Err(problem) => return writeln!(out, "\nThe members' states are unknown: {problem}"),
+    };
+    members.retain(|name, _| args.node.as_ref().is_none_or(|node| node == name));
+    if members.is_empty() {
+        return Ok(());
+    }
+    write!(out, "\nMembers at the time of the dump\n{}", members.into_values().collect::<String>())
 }
 
 /// Explains the cause and the guards of a transition, and compares it with its replay.

@@ -31,6 +31,8 @@ struct Body {
     guard: Vec<GuardAction>,
     #[serde(default)]
     out_of_service: BTreeMap<String, Diagnosis>,
+    #[serde(default)]
+    waits: BTreeMap<String, Vec<Diagnosis>>,
     no_synchronous: Option<String>,
     no_synchronous_remedy: Option<String>,
 }
@@ -55,17 +57,20 @@ pub(crate) fn from_dumps(task: &Why) -> Outcome {
 fn print(body: Body, task: &Why) -> Outcome {
     let Body { explanation, standby_cluster, guard, out_of_service, no_synchronous, .. } = body;
     let remedy = body.no_synchronous_remedy.map(|it| format!("; {it}")).unwrap_or_default();
+    let mut waits = body.waits;
     let is_json = task.format.is_json();
     let Some(name) = &task.member else {
         line(&if is_json {
             let mut body = json!(explanation);
             body["guard"] = json!(guard);
             body["out_of_service"] = json!(out_of_service);
+            body["waits"] = json!(waits);
             body["no_synchronous"] = json!(no_synchronous);
             body.to_string()
         } else {
             let warning = no_synchronous.map(|text| text + &remedy);
             text::cluster(&explanation, standby_cluster, &out_of_service, &warning)
+                + &text::waits(&waits)
                 + &text::guard(&guard)
         });
         return Ok(());
@@ -77,7 +82,8 @@ fn print(body: Body, task: &Why) -> Outcome {
             format!("{name} is not a member of cluster {scope}; its members are {names}").into()
         );
     };
-    let text = text::member(&explanation, member, out_of_service.get(name));
+    waits.retain(|member, _| member == name);
+    let text = text::member(&explanation, member, out_of_service.get(name)) + &text::waits(&waits);
     line(&if is_json { json!(member).to_string() } else { text });
     if member.promotable { Ok(()) } else { Err(Stop::Code(1)) }
 }

@@ -106,7 +106,12 @@ fn diagnosis_lines(name: &str, found: &Diagnosis) -> Vec<String> {
         text.push_str(&format!(" (see the log of {name} for the command's output)"));
     }
     let has_action = found.needs_operator || found.cause == Cause::PrimaryDown;
-    [text].into_iter().chain(has_action.then(|| format!("   To do: {}", found.remedy))).collect()
+    let output = found.last_lines.last().map(|line| format!("   Output: {line}"));
+    [text]
+        .into_iter()
+        .chain(output)
+        .chain(has_action.then(|| format!("   To do: {}", found.remedy)))
+        .collect()
 }
 
 /// Formats a running leader change, for example ` Leader change: pg1 stops PostgreSQL (started 3.2

@@ -93,6 +93,15 @@ pub fn redact(line: &str) -> Option<String> {
     Some(text)
 }
 
+/// Hides the end of an unfinished line if a known secret begins with it. A program's output buffer
+/// can end inside a secret.
+pub(crate) fn hide_start_of_secret(line: &str) -> String {
+    let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
+    let starts = line.char_indices().map(|(at, _)| at).rev().skip(SECRET_CHARS_MIN - 1);
+    let matches = starts.filter(|at| known.iter().any(|secret| secret.starts_with(&line[*at..])));
+    matches.min().map_or_else(|| line.to_owned(), |at| format!("{}{HIDDEN}", &line[..at]))
+}
+
 /// Returns true for lines in which psql or the server quotes a failed statement with its literals.
 fn quotes_statement(line: &str) -> bool {
     let words = ["STATEMENT:", "QUERY:", "CONTEXT:"];

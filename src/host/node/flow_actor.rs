@@ -348,7 +348,10 @@ impl FlowActor {
         let wake =
             ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
                 match postponement(actor.frame.machine(), (delay, limit), progress::idle_ms()) {
-                    Some(after) => actor.wake((visit, delay), (limit, after), ctx),
+                    Some(after) => {
+                        actor.wake((visit, delay), (limit, after), ctx);
+                        actor.context.publish_machine((actor.number, actor.view.clone()));
+                    }
                     None => actor.answer(Answer::Elapsed { visit, delay }, ctx),
                 }
             });

@@ -8,6 +8,7 @@ mod rollout;
 mod scheduled_restart;
 pub(crate) mod second_primaries;
 pub(crate) mod status_log;
+mod wait_log;
 
 use std::convert::Infallible;
 use std::rc::Rc;

@@ -29,6 +29,7 @@ use surus_pure::node::status::{self, why_blocked};
 use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::view::{LocalView, MachineView, WatchdogView};
+use surus_pure::why::wait::waiting_flow;
 
 /// Returns the wall-clock time of the last `pre_promote` failure, as long as that failure prevents
 /// this node from leading.
@@ -181,13 +182,31 @@ impl NodeContext {
             lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
         };
-        fill_additions(&mut facts, &seen);
-        if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
-            FactAdditions::of_mut(&mut facts).reloads = Some(seen.reloads);
-        }
-        add_failure(&mut facts, &mut seen, self.view().cluster.system_identifier());
-        add_contradictions(&mut facts, &seen, &self.view().cluster);
+        self.finish_report(&mut facts, &mut seen);
         facts
+    }
+
+    /// Adds the [`FactAdditions`] to a report.
+    fn finish_report(&self, facts: &mut Facts, seen: &mut LocalState) {
+        fill_additions(facts, seen);
+        if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
+            FactAdditions::of_mut(facts).reloads = Some(seen.reloads);
+        }
+        self.add_waits(facts);
+        add_failure(facts, seen, self.view().cluster.system_identifier());
+        add_contradictions(facts, seen, &self.view().cluster);
+    }
+
+    /// Adds the waiting flow and the long-running commands to a finished report.
+    fn add_waits(&self, facts: &mut Facts) {
+        let machines = self.machines.borrow();
+        if let Some(flow) = waiting_flow(machines.values().map(|(_, view)| view), clock::now()) {
+            FactAdditions::of_mut(facts).waiting_flow = Some(flow);
+        }
+        let commands = crate::progress::commands::long_running();
+        if !commands.is_empty() {
+            FactAdditions::of_mut(facts).commands = commands;
+        }
     }
 
     /// Returns the state of the `node` flow, or `cutover` while that flow replaces it.

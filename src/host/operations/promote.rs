@@ -21,6 +21,7 @@ use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use crate::postgres::recovery::progress::Recovery;
 use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::failover::lost_wal::Evidence;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::progress::Step;
@@ -349,7 +350,7 @@ pub async fn pre_promote(context: &Rc<NodeContext>) -> Result<Report, Problem> {
 async fn pre_promote_within(context: &Rc<NodeContext>, limit: Duration) -> Result<Report, Problem> {
     let Some(command) = context.settings().pre_promote else { return Ok(Report::Done) };
     let script = context.server()?.script(&command)?.timeout(limit);
-    if let Err(problem) = script.run().await {
+    if let Err(problem) = script.reported_as(CommandKind::PrePromote, "pre_promote").run().await {
         tracing::warn!(%problem, "pre_promote failed; leaving the promotion to another member");
         context.seen.borrow_mut().pre_promote_failed = Some((clock::now(), clock::wall()));
         // The arbiter must learn of the failure before the lease is released.

@@ -11,6 +11,7 @@ pub(super) mod pooler;
 pub mod remote_activity;
 pub mod slot_gap;
 pub mod sql;
+pub mod wait;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};

@@ -8,9 +8,9 @@ use crate::cluster::Millis;
 use crate::problem::{Problem, problem};
 
 /// The duration in seconds from which a step is worth an operator's attention.
-const LONG_S: u64 = 3;
+pub const LONG_S: u64 = 3;
 /// The time in seconds without progress from which a step is shown as standing still.
-const STANDSTILL_SHOWN_S: u64 = 30;
+pub(crate) const STANDSTILL_SHOWN_S: u64 = 30;
 
 /// A step that can take arbitrarily long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -224,7 +224,7 @@ impl StepReport {
 }
 
 /// Formats a duration with its two largest units.
-fn duration(seconds: u64) -> String {
+pub(crate) fn duration(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds} s"),
         60..3600 => format!("{} min {} s", seconds / 60, seconds % 60),

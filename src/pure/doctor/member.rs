@@ -7,7 +7,8 @@ use crate::patroni::format::units;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::guc::settings::CONTROL_BOUNDS;
 use crate::postgres::slot::slot_name;
-use crate::why::diagnosis::diagnose;
+use crate::why::diagnosis::with_waits;
+use crate::why::wait;
 
 /// The amount of WAL that an inactive slot may retain before it is reported (1 GB).
 const RETAINED_WAL_MAX: u64 = 1 << 30;
@@ -23,11 +24,16 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
         let member_findings = match snapshot.heard(id).filter(|_| is_reachable) {
             // The finding about the cutover explains why this server is out of service.
-            Some(_) if record.is_some_and(|it| it.parks(&member.name)) => continue,
+            Some(heard) if record.is_some_and(|it| it.parks(&member.name)) => {
+                let waits = wait::all(snapshot, &heard.facts).into_iter();
+                found.extend(waits.map(|wait| diagnosed(wait.diagnosis()).of(&member.name)));
+                continue;
+            }
             Some(heard) => of_facts(snapshot, &heard.facts),
             None => Vec::from_iter(last.and_then(|last| disk::last_reported(&last.facts))),
         };
-        let all = member_findings.into_iter().chain(diagnose(snapshot, id).map(diagnosed));
+        let diagnoses = with_waits(snapshot, id).into_iter();
+        let all = member_findings.into_iter().chain(diagnoses.map(diagnosed));
         found.extend(all.map(|finding| finding.of(&member.name)));
     }
     found

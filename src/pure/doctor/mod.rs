@@ -71,7 +71,8 @@ impl Finding {
 fn diagnosed(found: Diagnosis) -> Finding {
     let id =
         json!(if found.cause == Cause::Initializing { Cause::NotRunning } else { found.cause });
-    Finding::new(found.severity, id.as_str().unwrap_or_default(), found.text(), found.remedy)
+    let text = strip_output::with_last_output(found.text(), &found.last_lines);
+    Finding::new(found.severity, id.as_str().unwrap_or_default(), text, found.remedy)
 }
 
 fn critical(id: &str, sentence: impl Into<String>, remedy: impl Into<String>) -> Finding {

@@ -1,6 +1,7 @@
 //! Tests the findings of `surus doctor` on synthetic cluster states.
 mod host;
 mod service;
+mod waits;
 
 use serde_json::json;
 

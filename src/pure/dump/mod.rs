@@ -20,6 +20,7 @@ use super::patroni::members;
 use super::patroni::snapshot::Snapshot;
 use super::view::{LocalView, View};
 use crate::patroni::standby_cluster;
+use crate::why::diagnosis::with_waits;
 
 /// The dump's schema version. Keys may be added within a version, but never renamed or removed.
 pub const SCHEMA: u32 = 1;
@@ -44,6 +45,7 @@ pub fn assemble(
         "wall": null,
         "now_ms": view.now,
         "verdict": verdict(&snapshot),
+        "diagnoses": diagnoses(&snapshot),
         "sentence": local.sentence,
         "busy": local.busy,
         "joining": view.joining,
@@ -85,6 +87,14 @@ fn verdict(snapshot: &Snapshot) -> Value {
         "waiting_for": waiting_for(snapshot),
         "sentence": summary(snapshot, true),
     })
+}
+
+/// Returns why each member is out of service and what it waits for, by the member's name.
+fn diagnoses(snapshot: &Snapshot) -> Value {
+    let members = snapshot.view.cluster.members.iter();
+    members
+        .map(|(id, member)| (member.name.clone(), to_value(&with_waits(snapshot, *id))))
+        .collect()
 }
 
 /// Returns the member whose PostgreSQL accepts writes, as far as this node knows.

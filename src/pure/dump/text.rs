@@ -4,10 +4,12 @@
 //! formatted the same way years later.
 use std::fmt::Write;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use super::timeline::Timeline;
 use crate::config::redact::HIDDEN;
+use crate::patroni::bodies::diagnosis::Diagnosis;
 
 /// A list that would make a line longer than this gets one line for each item.
 const LINE_CHARS_MAX: usize = 100;
@@ -145,7 +147,21 @@ fn members(out: &mut String, dump: &Value) {
         if !facts["build"].is_null() {
             compact_entry(out, "build:", &facts["build"], 2);
         }
+        let diagnoses = &dump["diagnoses"][member["name"].as_str().unwrap_or_default()];
+        for found in Vec::<Diagnosis>::deserialize(diagnoses).unwrap_or_default() {
+            out.push_str(&diagnosis(&found));
+        }
     }
+}
+
+/// Formats a diagnosis as indented lines below the line of its member.
+pub fn diagnosis(found: &Diagnosis) -> String {
+    let mut out = format!("    {}\n", found.text());
+    for line in &found.last_lines {
+        write_line(&mut out, format_args!("      output: {line}"));
+    }
+    write_line(&mut out, format_args!("      to do: {}", found.remedy));
+    out
 }
 
 fn machines(out: &mut String, dump: &Value) {

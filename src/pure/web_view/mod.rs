@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 pub use self::flows::{NodeReport, Reported};
-pub use self::recording::{Recording, recorded_why};
+pub use self::recording::{Recording, recorded_members, recorded_why};
 
 use self::flows::Step;
 use self::member::MemberData;

@@ -1,6 +1,6 @@
 //! Reads dumps, or the history of a simulated run, for the web view and for `surus ctl why`.
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,11 +13,13 @@ use crate::doctor::{self, Finding, Severity};
 use crate::dump::problems::Problems;
 use crate::dump::publish::hide_private;
 use crate::dump::timeline::Timeline;
-use crate::dump::{SCHEMA, dumps_in};
+use crate::dump::{SCHEMA, dumps_in, text};
+use crate::flow::any::NODE;
 use crate::patroni::snapshot::Snapshot;
 use crate::problem::{Problem, ResultExt, problem};
 use crate::replay::history::History;
 use crate::view::{LocalView, View};
+use crate::why::diagnosis::with_waits;
 use crate::why::milestones::guard_actions;
 use crate::why::{self, Explanation};
 
@@ -147,6 +149,7 @@ pub fn recorded_why(recording: &Recording) -> Result<Value, Problem> {
         let mut body = json!(explanation);
         if !dump.report.is_journal {
             body["out_of_service"] = json!(why::out_of_service(snapshot, true));
+            body["waits"] = json!(why::waits(snapshot, true));
             body["no_synchronous"] = json!(snapshot.without_synchronous());
         }
         body["standby_cluster"] = snapshot.in_standby_cluster().into();
@@ -155,7 +158,57 @@ pub fn recorded_why(recording: &Recording) -> Result<Value, Problem> {
     })
 }
 
+/// Returns the state and the diagnosis of each member as lines of text, by the member's name. A
+/// member's own dump takes precedence. The history of a simulated run has no such state.
+///
+/// # Errors
+/// Returns an error if a dump cannot be evaluated.
+pub fn recorded_members(recording: &Recording) -> Result<BTreeMap<String, String>, Problem> {
+    let Ok(best) = recording.best() else { return Ok(BTreeMap::new()) };
+    let members = best.view.cluster.members.values().map(|member| &member.name);
+    let names: BTreeSet<&String> = members.chain(recording.dumps.keys()).collect();
+    let describe = |name: &String| {
+        let own = recording.dumps.get(name);
+        let source = own.filter(|dump| !dump.report.is_journal).unwrap_or(best);
+        let state = match source.report.is_journal {
+            true => "unknown, because the dump is of a stopped daemon\n".into(),
+            false => source.with_snapshot(|snapshot| describe_member(snapshot, name))?,
+        };
+        let flows = own.map(Dump::describe_flows).unwrap_or_default();
+        Ok((name.clone(), format!("  {name}: {state}{flows}")))
+    };
+    names.into_iter().map(describe).collect()
+}
+
+fn describe_member(snapshot: &Snapshot, name: &str) -> String {
+    let Some((id, member)) = snapshot.view.cluster.member_named(name) else {
+        let awaited = snapshot.view.joining.as_deref().unwrap_or("the other members");
+        return format!("not in a cluster yet, waiting for {awaited}\n");
+    };
+    let state = match snapshot.heard(id).map(|heard| &heard.facts) {
+        None => "no current report".into(),
+        Some(_) if member.witness => "witness".into(),
+        Some(facts) => format!("{}, {}", facts.role.text(), facts.state.text()),
+    };
+    let diagnoses: String = with_waits(snapshot, id).iter().map(text::diagnosis).collect();
+    format!("{state}\n{diagnoses}")
+}
+
 impl Dump {
+    /// Returns one line for each running flow. A journal does not show which flows were running.
+    fn describe_flows(&self) -> String {
+        let is_shown = |machine: &&Machine| match self.report.is_journal {
+            true => machine.flow == NODE,
+            false => !machine.ended,
+        };
+        let line = |machine: &Machine| {
+            let Machine { flow, state, since_wall, .. } = machine;
+            let since = if since_wall.is_empty() { "" } else { " since " };
+            format!("    flow {flow}: {state}{since}{since_wall}\n")
+        };
+        self.report.machines.iter().filter(is_shown).map(line).collect()
+    }
+
     fn read(dump: &Value) -> Result<Dump, Problem> {
         let (Some(name), Some(schema)) = (dump["node"].as_str(), dump["schema"].as_u64()) else {
             return Err("the file is neither a dump nor the history of a simulated run".into());

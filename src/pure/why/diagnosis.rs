@@ -1,12 +1,13 @@
 //! Explains why a member is out of service. Every command and the web view show this explanation.
 //!
 //! It depends only on the members' reports, so every member gives the same one.
-mod advice;
 mod replica;
 
-pub(crate) use self::advice::of_error;
 pub use self::replica::build_error;
 pub(crate) use self::replica::source_runs;
+use super::advice;
+pub(crate) use super::advice::of_error;
+use super::wait::{self, Wait};
 use crate::cluster::consistency::stuck;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::outage::{Component, Symptom};
@@ -41,28 +42,13 @@ const RULES: [fn(&Snapshot, &Facts) -> Option<Diagnosis>; 8] = [
 /// Returns why the member neither is the primary nor streams. Returns `None` for a member in
 /// service, for a witness, and for a running replica whose source is out of service.
 pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
-    let cluster = &snapshot.view.cluster;
-    let member = cluster.members.get(&id).filter(|member| !member.witness)?;
-    let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
-    let Some(facts) = snapshot.heard(id).filter(|_| is_reachable).map(|it| &*it.facts) else {
-        return Some(silent(snapshot, member));
-    };
-    let mut found = match cluster.cutover().is_some_and(|it| it.parks(&facts.name)) {
-        true => Diagnosis::wait(Cause::NotRunning, &facts.sentence, "wait").rated(Info),
-        false => RULES.iter().find_map(|rule| rule(snapshot, facts))?,
-    };
-    let step = FactAdditions::of(facts).step;
-    let step = step.filter(|_| stuck(facts).is_none());
-    if let Some(step) = step.filter(|step| step.is_long() && found.error.is_none()) {
-        found.description += &format!(
-            "; {}",
-            step.text_with_method(facts.build.as_ref().map(|it| it.method.as_str()))
-        );
-        let is_cause = found.cause == Cause::NotRunning && !found.needs_operator
-            || found.cause == Cause::NoWal && step.step == Step::Recovery;
-        if is_cause && step.is_progressing() {
-            found = Diagnosis::wait(found.cause, found.description, "wait").rated(Info);
-        }
+    let member = snapshot.view.cluster.members.get(&id).filter(|member| !member.witness)?;
+    let Some(facts) = current_facts(snapshot, id) else { return Some(silent(snapshot, member)) };
+    let mut found = cause(snapshot, facts)?;
+    let wait = wait::of_flow(snapshot, facts).filter(|_| !found.needs_operator);
+    match &wait {
+        Some(wait) => add_wait(&mut found, wait, facts),
+        None => add_step(&mut found, facts),
     }
     if let Some(whom) = &FactAdditions::of(facts).shutdown_waits_for {
         found.description += &format!("; waiting for {whom}");
@@ -82,7 +68,78 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
             found.error = Some(error.into());
         }
     }
+    if wait.is_some_and(|wait| wait.is_stalled) {
+        found.needs_operator = true;
+        found.severity = found.severity.min(Warning);
+    }
     Some(found)
+}
+
+/// Returns the member's waits that [`diagnose`] does not include.
+pub(super) fn other_waits(snapshot: &Snapshot, id: RaftId) -> Vec<Diagnosis> {
+    let Some(facts) = current_facts(snapshot, id) else { return Vec::new() };
+    let of_flow = wait::of_flow(snapshot, facts).filter(|wait| match cause(snapshot, facts) {
+        // A fault explains why the flow waits, but not why a command runs.
+        Some(found) => found.needs_operator && wait.is_command,
+        None => true,
+    });
+    let waits = of_flow.into_iter().chain(wait::in_background(snapshot, facts));
+    waits.map(|wait| wait.diagnosis()).collect()
+}
+
+/// Returns the member's diagnosis, if it has one, and its other waits.
+pub(crate) fn with_waits(snapshot: &Snapshot, id: RaftId) -> Vec<Diagnosis> {
+    diagnose(snapshot, id).into_iter().chain(other_waits(snapshot, id)).collect()
+}
+
+fn current_facts<'a>(snapshot: &Snapshot<'a>, id: RaftId) -> Option<&'a Facts> {
+    let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
+    snapshot.heard(id).filter(|_| is_reachable).map(|it| &*it.facts)
+}
+
+fn cause(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
+    match snapshot.view.cluster.cutover().is_some_and(|it| it.parks(&facts.name)) {
+        true => Some(Diagnosis::wait(Cause::NotRunning, &facts.sentence, "wait").rated(Info)),
+        false => RULES.iter().find_map(|rule| rule(snapshot, facts)),
+    }
+}
+
+/// Adds the wait of the member's flow to a condition that ends without the operator.
+fn add_wait(found: &mut Diagnosis, wait: &Wait, facts: &Facts) {
+    let has_long_step = FactAdditions::of(facts).step.is_some_and(|step| step.is_long());
+    if has_long_step && !wait.is_command {
+        add_step(found, facts);
+    } else {
+        found.description += &format!("; {}", wait.text);
+    }
+    found.last_lines = wait.last_lines.clone();
+    match (found.cause, &wait.exit) {
+        // The remedy for a leader already names the way to another primary.
+        (Cause::PrimaryDown, Some(exit)) if wait.is_command => {
+            found.remedy += &format!("; if only the command is at fault, {exit}");
+        }
+        (Cause::Building | Cause::Initializing | Cause::NotRunning | Cause::Diverged, _) => {
+            found.remedy = wait.remedy();
+        }
+        _ if wait.is_command => found.remedy = wait.remedy(),
+        _ => {}
+    }
+}
+
+fn add_step(found: &mut Diagnosis, facts: &Facts) {
+    let Some(step) = FactAdditions::of(facts).step else { return };
+    if !step.is_long() || found.error.is_some() || stuck(facts).is_some() {
+        return;
+    }
+    let method = facts.build.as_ref().map(|it| it.method.as_str());
+    found.description += &format!("; {}", step.text_with_method(method));
+    found.last_lines = wait::tool_output(facts);
+    let is_cause = found.cause == Cause::NotRunning && !found.needs_operator
+        || found.cause == Cause::NoWal && step.step == Step::Recovery;
+    if is_cause && step.is_progressing() {
+        (found.severity, found.needs_operator) = (Info, false);
+        found.remedy = "wait".into();
+    }
 }
 
 /// Returns the last error of the work that the member is repeating.

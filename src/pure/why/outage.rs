@@ -3,6 +3,7 @@ use serde::{Deserialize, Serialize};
 
 use super::diagnosis::diagnose;
 use super::promotion::{Contest, phrase};
+use super::wait;
 use crate::cluster::RaftId;
 use crate::cluster::facts::candidacy::is_deadlocked;
 use crate::cluster::facts::{DataDirectory, FactAdditions, Facts};
@@ -129,9 +130,12 @@ fn uninitialized(snapshot: &Snapshot) -> Outage {
     };
     let outage = match creator {
         Some(name) => {
-            let outage = initializing(format!(" on {name}"), "wait");
+            let wait = holder.and_then(|id| wait::of_flow(snapshot, facts(snapshot, id)?));
+            let step = wait.as_ref().map(|wait| format!("; {}", wait.text)).unwrap_or_default();
+            let outage = initializing(format!(" on {name}{step}"), "wait");
             let Some(found) = attempt else { return outage };
-            let is_retry = found.error.is_some() && !found.needs_operator;
+            let is_running = !found.needs_operator || wait.is_some_and(|wait| wait.is_stalled);
+            let is_retry = found.error.is_some() && is_running;
             let suffix = if is_retry { super::diagnosis::EARLIER_FAILURE } else { "" };
             Outage::because_of(outage.kind, outage.description + suffix, found)
         }

@@ -43,6 +43,14 @@ impl Page {
         text.iter().for_each(|text| self.field(label, text));
     }
 
+    /// Adds the last lines of a running command.
+    fn output(&mut self, lines: &[String]) {
+        for (index, line) in lines.iter().enumerate() {
+            let label = if index == 0 { "  Output:" } else { "" };
+            self.wrap(&format!("{label:LABEL$}"), line);
+        }
+    }
+
     fn blank(&mut self) {
         self.0.push(String::new());
     }
@@ -61,8 +69,12 @@ pub fn cluster(
 ) -> String {
     let mut page = Page::default();
     let label = if is_standby_cluster { "Standby leader: " } else { "Primary: " };
+    let shown = explanation.no_primary.as_ref().map(|it| (&it.error, &it.remedy));
+    let (repeated, others): (Vec<_>, Vec<_>) =
+        out_of_service.iter().partition(|(_, it)| shown == Some((&it.error, &it.remedy)));
+    let output: Vec<String> = repeated.iter().flat_map(|(_, it)| it.last_lines.clone()).collect();
     match &explanation.no_primary {
-        Some(found) => outage(&mut page, found),
+        Some(found) => outage(&mut page, found, &output),
         None => page.wrap(label, explanation.primary.as_deref().unwrap_or_default()),
     }
     page.optional("Warning", warning);
@@ -77,9 +89,7 @@ pub fn cluster(
             change(&mut page, last);
         }
     }
-    let shown = explanation.no_primary.as_ref().map(|it| (&it.error, &it.remedy));
-    let others = out_of_service.iter().filter(|(_, it)| shown != Some((&it.error, &it.remedy)));
-    others.for_each(|(name, found)| diagnosis(&mut page, name, found));
+    others.into_iter().for_each(|(name, found)| diagnosis(&mut page, name, found));
     page.finish()
 }
 
@@ -87,7 +97,23 @@ fn diagnosis(page: &mut Page, name: &str, found: &Diagnosis) {
     page.blank();
     page.wrap("Out of service: ", name);
     page.field("Cause", &found.text());
+    page.output(&found.last_lines);
     page.field("To do", &found.remedy);
+}
+
+/// Formats the waits that keep no member out of service, to follow another text.
+pub fn waits(waits: &BTreeMap<String, Vec<Diagnosis>>) -> String {
+    let mut page = Page::default();
+    for (name, waits) in waits {
+        for wait in waits {
+            page.blank();
+            page.wrap("Waiting: ", name);
+            page.field("Step", &wait.text());
+            page.output(&wait.last_lines);
+            page.field("To do", &wait.remedy);
+        }
+    }
+    page.0.iter().map(|line| format!("\n{line}")).collect()
 }
 
 /// Formats the latest suspensions and stops by a guard, to follow the text of [`cluster`].
@@ -108,11 +134,12 @@ fn quorum_warning(page: &mut Page, explanation: &Explanation) {
     }
 }
 
-fn outage(page: &mut Page, outage: &Outage) {
+fn outage(page: &mut Page, outage: &Outage, output: &[String]) {
     let is_certain = outage.kind != OutageKind::NoQuorum;
     page.wrap(if is_certain { "No primary: " } else { "No primary known: " }, &outage.description);
     page.optional("Cause", &outage.cause);
     page.optional("Error", &outage.error);
+    page.output(output);
     for (index, it) in outage.members.iter().enumerate() {
         let label = if index == 0 { "  Members:" } else { "" };
         page.wrap(&format!("{label:LABEL$}{} ", it.member), &it.reason);

@@ -1,9 +1,10 @@
-//! Logs the changes of this node's condition that no flow causes: the quorum, a lasting outage and
-//! the start of streaming. Also selects the HA loop's status messages for the log.
+//! Logs the changes of this node's condition that no flow causes: the quorum, a lasting outage, long
+//! waits and the start of streaming. Also selects the HA loop's status messages for the log.
 use std::rc::Rc;
 
 use tracing::Level;
 
+use super::wait_log::WaitLog;
 use crate::log::{self, PLANNED_OUTAGE_MS};
 use crate::node::NodeContext;
 use crate::node::standby::streaming_check;
@@ -13,17 +14,25 @@ use surus_pure::cluster::failover::previous::planned_outage;
 use surus_pure::cluster::sync::waits_for_absent_standbys;
 use surus_pure::flow::node::State;
 use surus_pure::view::View;
+use surus_pure::why::wait;
 
 /// Logs changes for as long as the daemon runs.
 pub(crate) async fn log_changes(context: Rc<NodeContext>) {
     let (mut view, mut local) = (context.view.clone(), context.local.subscribe());
     let mut logged = Logged::default();
+    let mut wait_log = WaitLog::default();
     loop {
         let current = context.view();
         let outage = logged.outage(outage(&context, &current), current.now);
         let lines = [logged.quorum(&current), outage, logged.streaming(&context)];
+        let waits = context.with_snapshot(|snapshot| {
+            snapshot.facts().map(|own| wait::all(snapshot, own)).unwrap_or_default()
+        });
+        let wait_lines = wait_log.lines(waits, current.now);
         drop(current);
-        lines.into_iter().flatten().for_each(|(level, text)| log::emit!(level, "{text}"));
+        for (level, text) in lines.into_iter().flatten().chain(wait_lines) {
+            log::emit!(level, "{text}");
+        }
         let changed = tokio::select! {
             changed = view.changed() => changed,
             changed = local.changed() => changed,

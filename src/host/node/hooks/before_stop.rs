@@ -4,6 +4,7 @@ use std::time::Duration;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::postgres::Server;
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::flow::node::State;
 use surus_pure::operation::StopMode;
 use surus_pure::problem::Problem;
@@ -36,5 +37,6 @@ pub async fn run(context: &NodeContext, server: &Server, mode: StopMode) {
 }
 
 async fn run_script(server: &Server, command: &str) -> Result<(), Problem> {
-    server.script(command)?.timeout(BEFORE_STOP_TIMEOUT).run().await.map(|_| ())
+    let script = server.script(command)?.reported_as(CommandKind::BeforeStop, "before_stop");
+    script.timeout(BEFORE_STOP_TIMEOUT).run().await.map(|_| ())
 }

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use crate::postgres::process::command::Program;
 use crate::postgres::{Server, TOOL_TIMEOUT};
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::postgres::restore::backup::Backup;
 use surus_pure::postgres::restore::missing_wal::{
     Archived, EndOfWal, LastSegment, may_sample, segments_near,
@@ -55,6 +56,7 @@ impl<'a> Archive<'a> {
             .args(["-c", "cd \"$0\" && eval \"$SURUS_RESTORE_COMMAND\""])
             .arg(&server.data_dir)
             .env("SURUS_RESTORE_COMMAND", expand_archive_command(&command, DESTINATION, name))
+            .reported_as(CommandKind::Other, "restore_command")
             .run_any(&mut |_, _| true)
             .await?;
         let is_fetched = output.code == 0 && server.files().exists(&path)?;

@@ -13,6 +13,7 @@ use crate::postgres::process::backends::is_server;
 use crate::postgres::process::command::Program;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::{Postmaster, Server};
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::operation::StopMode;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::wal::expand_archive_command;
@@ -255,7 +256,8 @@ impl Server {
         let path = if has_quotes { path.to_owned() } else { quoted(path)? };
         let text = format!("cd {data_dir} && {}", expand_archive_command(command, &path, file));
         Ok(Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
-            .args(["-c".to_owned(), text]))
+            .args(["-c".to_owned(), text])
+            .reported_as(CommandKind::Other, "archive_command"))
     }
 
     /// Waits until the current postmaster exits and returns its PID, or `None` if there is none.

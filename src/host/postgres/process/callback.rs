@@ -16,6 +16,7 @@ use tokio::task::JoinHandle;
 use super::command::{Program, quoted};
 use crate::os::account::Account;
 use crate::os::clock;
+use surus_pure::cluster::facts::wait::CommandKind;
 
 /// Time after which a warning is logged for a callback that blocks the queue.
 const SLOW_CALLBACK_THRESHOLD: Duration = Duration::from_secs(60);
@@ -139,6 +140,7 @@ impl Callbacks {
                 let program = program
                     .args([call.action.text(), role, call.scope])
                     .allow_background_processes()
+                    .reported_as(CommandKind::Callback, call.action.text())
                     .env("SURUS_EPOCH", call.epoch.to_string())
                     .env("SURUS_LEADER", call.leader);
                 if call.waits {

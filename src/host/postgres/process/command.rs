@@ -7,11 +7,12 @@
 //! PDEATHSIG is tied to the *thread* that starts the command. Run commands on a reactor thread that
 //! lives as long as the daemon, never inside `spawn_blocking`.
 mod group;
+mod last_lines;
+mod measure;
 mod output;
 mod passwd_entry;
 mod script;
 
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::fs::FileExt;
@@ -25,10 +26,12 @@ use tokio::process::Command;
 
 use crate::os::account::Account;
 use crate::os::environment::{clean_environment, remove_libpq_overrides};
-use crate::os::{activity, procfs};
-use crate::progress::{INTERVAL, RunningStep};
+use crate::os::procfs;
+use crate::progress::RunningStep;
+use crate::progress::commands::RunningCommand;
 use group::{Group, watch};
-use surus_pure::cluster::progress::Measure;
+use measure::{IndirectWork, Meter};
+use surus_pure::cluster::facts::wait::{CommandKind, CommandReport};
 use surus_pure::config::command_words;
 use surus_pure::patroni::format::strip_output::TIMED_OUT;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -52,6 +55,9 @@ pub struct Program {
     uid_map: Option<String>,
     dir: Option<PathBuf>,
     step: Option<RunningStep>,
+    /// The kind and the name under which the node reports the command if it takes long.
+    label: Option<(CommandKind, String)>,
+    indirect_work: Option<IndirectWork>,
 }
 
 impl Program {
@@ -69,10 +75,13 @@ impl Program {
             uid_map: None,
             dir: None,
             step: None,
+            label: None,
+            indirect_work: None,
         }
     }
 
     /// Creates a command by splitting a command line with shell quoting rules, without a shell.
+    /// Such a command is the operator's, so it is reported if it takes long.
     pub fn from_command_line(
         command: &str,
         mark: &Path,
@@ -84,7 +93,9 @@ impl Program {
         };
         let mut words = command_words(command).ok_or_else(open_quote)?.into_iter();
         let first = words.next().ok_or("the command is empty; specify a program")?;
-        Ok(Program::new(first, mark, run_as).args(words))
+        let program = Program::new(first, mark, run_as).args(words);
+        let name = program.name();
+        Ok(program.reported_as(CommandKind::Other, &name))
     }
 
     pub fn arg(mut self, arg: impl Into<OsString>) -> Program {
@@ -143,6 +154,23 @@ impl Program {
         self
     }
 
+    /// Lets the node report the command if it takes long. Only the first word of `name` is shown,
+    /// because the name of a replica method can be a command line.
+    pub(crate) fn reported_as(mut self, kind: CommandKind, name: &str) -> Program {
+        let word = name.split_whitespace().next().unwrap_or_default();
+        self.label = Some((kind, word.to_owned()));
+        self
+    }
+
+    /// Counts a change of `measure` as activity of the command, for which other processes may work.
+    pub(crate) fn with_indirect_work(
+        mut self,
+        measure: impl Fn() -> Option<u64> + Send + Sync + 'static,
+    ) -> Program {
+        self.indirect_work = Some(IndirectWork(Arc::new(measure)));
+        self
+    }
+
     pub fn timeout(mut self, limit: Duration) -> Program {
         self.timeout = Some(limit);
         self
@@ -195,12 +223,18 @@ impl Program {
         let mut child = self.command().spawn().map_err(|error| self.start_error(&error))?;
         let mut group = Group::of(&child, self.mark.is_none());
         let mut output = Output::default();
-        let measured = self.step.as_ref().zip(child.id().map(u32::cast_signed));
-        let watching = watch(&mut child, &mut group, &mut output, on_line);
+        let pid = child.id().map(u32::cast_signed);
+        let reported = pid.and_then(|pid| self.begin_report(pid));
+        let meter = Meter {
+            step: self.step.as_ref(),
+            command: reported.as_ref(),
+            indirect_work: self.indirect_work.as_ref(),
+        };
+        let watching = watch(&mut child, &mut group, &mut output, on_line, reported.as_ref());
         let work = async {
             tokio::select! {
                 status = watching => status,
-                never = keep_measuring(measured) => match never {},
+                never = meter.run(pid) => match never {},
             }
         };
         let result = match timeout {
@@ -209,6 +243,7 @@ impl Program {
                 Ok(result) => result,
                 Err(_) => {
                     drop(group);
+                    output.tail.append(&mut output.last_lines.unfinished);
                     let details = quoted(&output.tail);
                     return Err(problem!("{name} {TIMED_OUT}{limit:?}{details}"));
                 }
@@ -221,6 +256,19 @@ impl Program {
             output.take(Stream::Stderr, script::CRLF, &mut |_, _| true);
         }
         Ok(output)
+    }
+
+    fn begin_report(&self, process_group: i32) -> Option<RunningCommand> {
+        let (kind, name) = self.label.clone()?;
+        Some(RunningCommand::begin(CommandReport {
+            kind,
+            name,
+            process_group,
+            elapsed_s: 0,
+            idle_s: 0,
+            limit_s: self.timeout.map(|limit| limit.as_secs()),
+            last_lines: Vec::new(),
+        }))
     }
 
     fn start_error(&self, error: &std::io::Error) -> Problem {
@@ -287,15 +335,6 @@ impl Program {
             });
         }
         command
-    }
-}
-
-async fn keep_measuring(measured: Option<(&RunningStep, i32)>) -> Infallible {
-    let Some((step, pid)) = measured else { return std::future::pending().await };
-    loop {
-        tokio::time::sleep(INTERVAL).await;
-        let work = procfs::blocking(move || activity::work(&activity::family(pid))).await;
-        step.observe(Measure { work: work.ok().flatten(), share: None });
     }
 }
 

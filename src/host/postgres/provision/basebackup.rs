@@ -9,10 +9,12 @@ use crate::os::procfs::blocking;
 use crate::postgres::datadir::bulk_sync::BulkSync;
 use crate::postgres::datadir::inspect::{COPIED, Presence};
 use crate::postgres::datadir::remove::make_data_dir;
+use crate::postgres::datadir::size;
 use crate::postgres::process::backends::real_path;
-use crate::postgres::process::command::{Output, Stream, expand_option, option_name};
+use crate::postgres::process::command::{Output, Program, Stream, expand_option, option_name};
 use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use crate::progress::RunningStep;
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::progress::Step;
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
@@ -212,7 +214,9 @@ impl Server {
         on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
         self.write_passfile(&from.passfile).await?;
-        let mut program = self.script(call.command)?.args(call.arguments.clone()).measured_by(step);
+        let program = self.script(call.command)?.args(call.arguments.clone()).measured_by(step);
+        let mut program =
+            self.filling_data_dir(program).reported_as(CommandKind::ReplicaMethod, call.name);
         if let Some((name, path)) = self.passfile_env(&from.passfile) {
             program = program.env(name, path);
         }
@@ -251,6 +255,13 @@ impl Server {
         }
         self.finish_restore(target, COPIED.to_owned()).await?;
         Ok(output)
+    }
+
+    /// Counts the growth of the data directory as activity of a method. A tool such as Barman
+    /// writes the files from another host.
+    pub(super) fn filling_data_dir(&self, method: Program) -> Program {
+        let server = self.clone();
+        method.with_indirect_work(move || Some(size::bytes_in(server.files(), &server.data_dir)))
     }
 
     /// Returns true if the data directory is missing and the method is expected to create it.

@@ -2,6 +2,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use crate::os::activity;
 use crate::os::procfs::{self, blocking, kill_all};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
 use crate::postgres::datadir::bulk_sync::BulkSync;
@@ -9,6 +10,7 @@ use crate::postgres::process::command::{Output, Program, expand_option, option_n
 use crate::postgres::{Connection, Server, TOOL_TIMEOUT};
 use crate::progress::RunningStep;
 use crate::tls::libpq::keyword;
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::progress::Step;
 use surus_pure::config::value::tool_options::INITDB_FORBIDDEN;
 use surus_pure::config::{CustomMethod, Secret};
@@ -65,6 +67,7 @@ impl Server {
     fn initdb_program(&self) -> Program {
         Program::new(self.program("initdb"), &self.state_dir, self.run_as.as_ref())
             .with_account_name()
+            .reported_as(CommandKind::Tool, "initdb")
     }
 
     /// Like [`Server::begin_initdb`], but also seals the cluster.
@@ -104,6 +107,8 @@ impl Server {
         let server = self.clone();
         self.held.changing(move || server.move_generated_conf_aside()).await??;
         let program = program.await?.measured_by(&RunningStep::begin(Step::Restore));
+        let program =
+            self.filling_data_dir(program).reported_as(CommandKind::BootstrapMethod, &method.name);
         let result = program.env(PROCESS_TAG_VARIABLE, self.process_tag()).run().await;
         self.kill_bootstrap_method().await?;
         if result.is_err() {
@@ -152,8 +157,25 @@ impl Server {
         if let Some((name, path)) = self.passfile_env(passfile) {
             program = program.env(name, path);
         }
-        program.run().await
+        // The script may only be waiting for a long statement.
+        if let Ok(Some(postmaster)) = self.postmaster_handle().await {
+            let pid = postmaster.pid;
+            let earlier = blocking(move || activity::family(pid)).await?;
+            program = program.with_indirect_work(move || work_of_new_sessions(pid, &earlier));
+        }
+        program.reported_as(CommandKind::PostBootstrap, "post_bootstrap").run().await
     }
+}
+
+/// Measures the server's processes that are neither idle nor among the `earlier` ones.
+fn work_of_new_sessions(postmaster: i32, earlier: &[i32]) -> Option<u64> {
+    let is_idle = |pid: i32| {
+        let title = procfs::read(pid, "cmdline").ok().flatten().unwrap_or_default();
+        String::from_utf8_lossy(&title).trim_end_matches(['\0', ' ']).ends_with(" idle")
+    };
+    let mut processes = activity::family(postmaster);
+    processes.retain(|pid| !earlier.contains(pid) && !is_idle(*pid));
+    activity::work(&processes)
 }
 
 /// Returns the arguments for initdb: the configured options and the superuser name.

@@ -12,6 +12,7 @@ use crate::postgres::process::command::{Program, expand_option, option_name};
 use crate::postgres::recovery::restore_command::Run;
 use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use crate::progress::{INTERVAL, RunningStep, TRANSFER_STANDSTILL};
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
 use surus_pure::keepalive::USER_TIMEOUT;
@@ -166,8 +167,9 @@ impl Server {
             true => TRANSFER_STANDSTILL,
             false => Duration::MAX,
         };
+        let program = program.measured_by(step).reported_as(CommandKind::Tool, "pg_rewind");
         tokio::select! {
-            result = program.measured_by(step).run_with(&mut on_line) => result.map(|_| ()),
+            result = program.run_with(&mut on_line) => result.map(|_| ()),
             problem = step.until_stalled(INTERVAL, standstill) => Err(problem),
             _ = self.wait_for_hang(restore_max, |it| it.postmaster().child_of_rewind()) => Err(problem!(
                 "pg_rewind needs WAL from the archive, but restore_command did not finish within \

@@ -9,6 +9,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::process::command::Program;
 use crate::postgres::recovery::timelines::name;
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::node::recovery_timeline::History;
 use surus_pure::node::source_check::archive::Answer;
 use surus_pure::postgres::wal::archived::{Archived, compare};
@@ -139,6 +140,7 @@ impl Server {
         let script = format!("cd \"$1\" && rm -f {path} || exit 126\nshift\n{command}");
         let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
         let program = program.args(["-c", &script, "sh"]).arg(&self.data_dir).timeout(timeout);
+        let program = program.reported_as(CommandKind::Other, "restore_command");
         let mut leftover = Leftover(Some((self.clone(), self.data_dir.join(&path))));
         let output = program.run_any(&mut |_, _| true).await;
         leftover.0.take();

@@ -140,6 +140,7 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
         "why" => {
             let mut body = json!(why::explain(snapshot, trusted));
             body["out_of_service"] = json!(why::out_of_service(snapshot, trusted));
+            body["waits"] = json!(why::waits(snapshot, trusted));
             body["no_synchronous"] = json!(snapshot.without_synchronous());
             body["no_synchronous_remedy"] = json!(why::commit_remedy(snapshot));
             body["standby_cluster"] = snapshot.in_standby_cluster().into();

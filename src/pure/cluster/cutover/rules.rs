@@ -15,7 +15,7 @@ impl Cutover {
     }
 
     /// Returns true while this member's data directory is given over to a restore.
-    pub(super) fn restores_on(&self, name: &str) -> bool {
+    pub(crate) fn restores_on(&self, name: &str) -> bool {
         use Stage::{Preparing, Ready, Returning, Switching};
         let has_begun = matches!(self.stage, Preparing | Ready | Switching | Returning);
         has_begun && self.restore().is_some() && self.switches == 0 && self.member == name

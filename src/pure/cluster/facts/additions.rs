@@ -7,6 +7,7 @@ use super::failure::Failure;
 use super::outage::{self, Outage};
 use super::remote_activity::Activity;
 use super::slot_gap::SlotGap;
+use super::wait::{CommandReport, WaitingFlow};
 use crate::cluster::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use crate::cluster::progress::StepReport;
 use crate::cluster::slots::retention::Space;
@@ -63,6 +64,12 @@ pub struct FactAdditions {
     /// The long step that the member is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,
+    /// The flow that has been in one waiting state for long.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waiting_flow: Option<WaitingFlow>,
+    /// The external commands that have been running for long, the oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<CommandReport>,
     /// The clients or the process that a planned stop waits for, such as `replica "pg2"`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shutdown_waits_for: Option<String>,

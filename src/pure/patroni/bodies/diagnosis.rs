@@ -37,6 +37,8 @@ pub enum Cause {
     NotAReplica,
     /// The member is creating the cluster. Its finding is `not_running`.
     Initializing,
+    /// A flow or a command takes long, but that is not why the member is out of service.
+    Waiting,
     #[serde(other)]
     NotRunning,
 }
@@ -51,12 +53,22 @@ pub struct Diagnosis {
     /// False if the condition ends without the operator.
     pub needs_operator: bool,
     pub remedy: String,
+    /// The last output of the command that is running.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub last_lines: Vec<String>,
 }
 
 impl Diagnosis {
     pub(crate) fn fault(cause: Cause, text: impl Into<String>, remedy: impl Into<String>) -> Self {
-        let (severity, description, remedy) = (Severity::Warning, text.into(), remedy.into());
-        Diagnosis { cause, severity, description, error: None, needs_operator: true, remedy }
+        Diagnosis {
+            cause,
+            severity: Severity::Warning,
+            description: text.into(),
+            error: None,
+            needs_operator: true,
+            remedy: remedy.into(),
+            last_lines: Vec::new(),
+        }
     }
 
     pub(crate) fn wait(cause: Cause, text: impl Into<String>, remedy: impl Into<String>) -> Self {

@@ -15,6 +15,8 @@ pub const KILLED: &str = "was killed by signal ";
 pub const TIMED_OUT: &str = "did not end within ";
 /// The phrases that precede the output of a failed command.
 pub const OUTPUT_MARKERS: [&str; 3] = [EXITED, KILLED, TIMED_OUT];
+/// Precedes the output of a command that is still running.
+const RUNNING: &str = "; last output";
 /// The JSON keys that hold the last output lines of a replica method and of a bootstrap command.
 pub(crate) const LINES: [&str; 2] = ["last_lines", "tail"];
 
@@ -32,6 +34,11 @@ pub fn remove(value: &mut Value) {
     }
 }
 
+/// Appends the last output of a running command to `text`, in a form that [`remove`] recognizes.
+pub fn with_last_output(text: String, lines: &[String]) -> String {
+    if lines.is_empty() { text } else { format!("{text}{RUNNING}: {}", lines.join(" | ")) }
+}
+
 /// Limits a message to `chars_max` characters. The start of a command's output is dropped first,
 /// because a command prints the cause of its failure last.
 pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
@@ -47,7 +54,7 @@ pub(crate) fn shorten(text: &str, chars_max: usize) -> String {
 
 /// Returns the part of `text` that names the failed step and how it ended.
 pub(crate) fn without_output(text: &str) -> &str {
-    let markers = OUTPUT_MARKERS.iter().chain([&cause::OUTPUT]);
+    let markers = OUTPUT_MARKERS.iter().chain([&cause::OUTPUT, &RUNNING]);
     let marker_end = markers.filter_map(|mark| Some(text.find(mark)? + mark.len())).min();
     let end = marker_end.and_then(|at| Some(at + text[at..].find(": ")?));
     &text[..end.unwrap_or(text.len())]

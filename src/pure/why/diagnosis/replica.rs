@@ -1,5 +1,4 @@
 //! Explains why a replica has no data, has other data than the primary, or does not stream.
-use super::advice;
 use crate::cluster::consistency::{Contradiction, stuck};
 use crate::cluster::facts::failure::FailureKind::{BuildStalled, Other, Streaming, WalRemoved};
 use crate::cluster::facts::sql::SqlFacts;
@@ -9,6 +8,7 @@ use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
 use crate::patroni::snapshot::Snapshot;
 use crate::patroni::standby_cluster::advice_to_rebuild_leader;
 use crate::postgres::state::PgState;
+use crate::why::advice;
 
 /// Returns the last error of a build, unless a later attempt is running.
 pub fn build_error(build: &BuildProgress) -> Option<&str> {

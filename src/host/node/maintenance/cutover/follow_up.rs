@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::cutover::{Change, Cutover, Step};
+use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::section::restore::on_cutover;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -73,6 +74,7 @@ async fn follow_up(context: &NodeContext, record: &Cutover) -> Option<String> {
             return Ok(());
         };
         let program = context.server()?.script(command)?.allow_background_processes();
+        let program = program.reported_as(CommandKind::Callback, "on_cutover");
         program.args(["on_cutover", "primary", &config.scope]).run().await.map(drop)
     };
     let analyze = async {

@@ -8,6 +8,8 @@ use tokio::time::{Instant, sleep_until};
 
 use super::output::{Lines, OnLine, Output, Stream};
 use crate::postgres::process::pidfd::ProcessHandle;
+use crate::progress::INTERVAL;
+use crate::progress::commands::RunningCommand;
 
 /// Time for which descendants outside the process group may keep the output pipes open. Everything
 /// written by then is read, however long that takes.
@@ -47,12 +49,13 @@ impl Drop for Group {
     }
 }
 
-/// Reads the command's output until the command has exited.
+/// Reads the command's output until the command has exited. `reported` receives the last lines.
 pub(super) async fn watch(
     child: &mut Child,
     group: &mut Group,
     output: &mut Output,
     on_line: OnLine<'_>,
+    reported: Option<&RunningCommand>,
 ) -> std::io::Result<ExitStatus> {
     let mut stdout = Lines::new(child.stdout.take());
     let mut stderr = Lines::new(child.stderr.take());
@@ -60,10 +63,17 @@ pub(super) async fn watch(
     // Set when the command exits. Output from its descendants does not extend this deadline.
     let mut closes_at = None;
     let mut is_closed = false;
+    let mut reports_at = Instant::now() + INTERVAL;
     while !(stdout.done && stderr.done) {
         let (stream, line) = tokio::select! {
             line = stdout.next(), if !stdout.done => (Stream::Stdout, line?),
             line = stderr.next(), if !stderr.done => (Stream::Stderr, line?),
+            () = sleep_until(reports_at), if reported.is_some() => {
+                output.last_lines.set_unfinished([stdout.unfinished(), stderr.unfinished()]);
+                report(output, reported);
+                reports_at = Instant::now() + INTERVAL;
+                continue;
+            }
             () = wait_for_exit(handle.as_ref()), if closes_at.is_none() => {
                 group.on_leader_exit();
                 closes_at = Some(Instant::now() + PIPE_GRACE_PERIOD);
@@ -82,6 +92,9 @@ pub(super) async fn watch(
         // A read may return thousands of lines, each scanned for secrets, so yield between lines.
         tokio::task::coop::consume_budget().await;
     }
+    // A command can close its output and keep running.
+    output.last_lines.unfinished.clear();
+    report(output, reported);
     if closes_at.is_none() && handle.is_some() {
         wait_for_exit(handle.as_ref()).await;
         group.on_leader_exit();
@@ -93,6 +106,12 @@ pub(super) async fn watch(
         tokio::spawn(async move { tokio::join!(stdout.drain(), stderr.drain()) });
     }
     status
+}
+
+fn report(output: &Output, reported: Option<&RunningCommand>) {
+    if let Some(command) = reported {
+        command.set_last_lines(output.last_lines.shown());
+    }
 }
 
 /// Waits until the process exits. Without a handle this never resolves, and the end of the output

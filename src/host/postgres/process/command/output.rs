@@ -5,6 +5,7 @@ use std::os::fd::AsFd;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
+use super::last_lines::LastLines;
 use crate::log::redact;
 use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
 use surus_pure::problem::{Problem, problem};
@@ -24,6 +25,7 @@ pub struct Output {
     pub tail: Vec<String>,
     /// Number of lines in `tail` that come from standard error.
     tail_errors: usize,
+    pub(super) last_lines: LastLines,
 }
 
 /// The stream that a line comes from.
@@ -59,6 +61,7 @@ impl Output {
         if !on_line(stream, &line) || line.trim().is_empty() {
             return;
         }
+        self.last_lines.push(&line);
         // A flood on standard output must not displace the error messages.
         let at = match stream {
             Stream::Stdout => self.tail.len() - self.tail_errors,
@@ -102,6 +105,11 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
         while !self.done && self.next().await.is_ok() {
             self.ready.clear();
         }
+    }
+
+    /// Returns the bytes after the last line terminator.
+    pub(super) fn unfinished(&self) -> &[u8] {
+        &self.partial
     }
 
     pub(super) fn new(pipe: Option<R>) -> Self {
