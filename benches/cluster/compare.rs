@@ -37,6 +37,8 @@ const DEFAULT: [[u64; 3]; 2] = [[10, 2, 2], [30, 10, 10]];
 const SHORTEST: [[u64; 3]; 2] = [[2, 1, 1], [20, 1, 3]];
 /// How long a frozen daemon remains frozen after its lease has expired.
 const FROZEN_BEYOND_TTL: Duration = Duration::from_secs(20);
+/// The time before the idle cost is measured, in which a new server allocates a WAL segment.
+const SETTLING_TIME: Duration = Duration::from_secs(30);
 /// How long pgbench runs before a switchover.
 const WARM_UP: Duration = Duration::from_secs(10);
 
@@ -61,10 +63,7 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
         }
     }
     row("First start, until both replicas stream (s)", start_s);
-    let costs = cost::while_idle(&Vec::from_iter(sides.iter().map(|side| &side.cluster)));
-    row("Idle memory per node (MiB)", costs.iter().map(|cost| cost.resident_mib.clone()));
-    row("Of which private (MiB)", costs.iter().map(|cost| cost.private_mib.clone()));
-    row("Idle CPU per node (% of a core)", costs.into_iter().map(|cost| cost.percent));
+    idle_cost(&sides, arguments.minutes);
     if arguments.idle {
         return;
     }
@@ -75,6 +74,20 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     sides.iter_mut().for_each(set_shortest_timings);
     let shortest = repeat(&mut sides, runs, node_death);
     row("Primary's node killed at the shortest `ttl`, write pause (s)", shortest);
+}
+
+/// Prints the memory and the CPU time of the idle clusters.
+fn idle_cost(sides: &[Side], minutes: u64) {
+    sleep(SETTLING_TIME);
+    let costs = cost::while_idle(&Vec::from_iter(sides.iter().map(|side| &side.cluster)), minutes);
+    row("Idle memory per node (MiB)", costs.iter().map(|cost| cost.resident_mib.clone()));
+    row("Of which private (MiB)", costs.iter().map(|cost| cost.private_mib.clone()));
+    row("Idle CPU per node (% of a core)", costs.iter().map(|cost| cost.percent.clone()));
+    let postgres = costs.iter().map(|cost| cost.postgres_percent.clone());
+    row("PostgreSQL's idle CPU per node (% of a core)", postgres);
+    row("Sum of both per node (% of a core)", costs.iter().map(cost::Cost::total_percent));
+    let of_cluster = |cost: &cost::Cost| vec![cost.total_percent().iter().sum()];
+    row("Sum of all three nodes (% of a core)", costs.iter().map(of_cluster));
 }
 
 /// Prints the header for [`row`].

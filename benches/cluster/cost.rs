@@ -21,37 +21,61 @@ const CONSUME: &str = "WITH moved AS (INSERT INTO acked SELECT 0, 0 FROM pg_repl
     SELECT pg_replication_slot_advance(slot_name, pg_current_wal_flush_lsn()) \
         FROM pg_replication_slots WHERE slot_name LIKE 'tool%'";
 
-/// The resources that each node of a cluster uses besides PostgreSQL.
+/// The resources that each node of a cluster uses.
 pub struct Cost {
-    /// CPU time, as a percentage of one core.
+    /// CPU time without PostgreSQL, as a percentage of one core.
     pub percent: Vec<f64>,
-    /// The memory that the node would need alone on a host.
+    /// PostgreSQL's CPU time, in the same unit.
+    pub postgres_percent: Vec<f64>,
+    /// The memory that the node would need alone on a host, without PostgreSQL.
     pub resident_mib: Vec<f64>,
     /// The anonymous part of that memory.
     pub private_mib: Vec<f64>,
 }
 
-/// Measures the cost of several idle clusters during the same minute.
-pub fn while_idle(clusters: &[&Cluster]) -> Vec<Cost> {
-    during(clusters, || std::thread::sleep(IDLE))
+impl Cost {
+    /// Returns each node's CPU time including PostgreSQL's, as a percentage of one core.
+    pub fn total_percent(&self) -> Vec<f64> {
+        self.percent.iter().zip(&self.postgres_percent).map(|(own, server)| own + server).collect()
+    }
+}
+
+/// The CPU time that the processes of one node have used.
+struct CpuTime {
+    manager_s: f64,
+    postgres_s: f64,
+}
+
+/// Measures the cost of several idle clusters during the same minutes.
+pub fn while_idle(clusters: &[&Cluster], minutes: u64) -> Vec<Cost> {
+    during(clusters, || std::thread::sleep(Duration::from_secs(60 * minutes)))
 }
 
 fn during(clusters: &[&Cluster], activity: impl FnOnce()) -> Vec<Cost> {
-    let before: Vec<_> = clusters.iter().copied().map(cpu_seconds).collect();
+    let before: Vec<_> = clusters.iter().copied().map(cpu_times).collect();
     let started = Instant::now();
     activity();
     let seconds = started.elapsed().as_secs_f64();
-    let cost = |(cluster, before): (&&Cluster, Vec<f64>)| {
-        let used = cpu_seconds(cluster).into_iter().zip(before);
-        let measure = |k| Memory::of(&manager_processes(cluster, k));
-        let memory: Vec<Memory> = cluster.numbers().into_iter().map(measure).collect();
+    let cost = |(cluster, before): (&&Cluster, Vec<CpuTime>)| {
+        let after = cpu_times(cluster);
+        let percent = |part: fn(&CpuTime) -> f64| {
+            let used = after.iter().zip(&before).map(|(after, before)| part(after) - part(before));
+            used.map(|used| 100.0 * used / seconds).collect()
+        };
+        let memory = memory(cluster);
         Cost {
-            percent: used.map(|(after, before)| 100.0 * (after - before) / seconds).collect(),
+            percent: percent(|time| time.manager_s),
+            postgres_percent: percent(|time| time.postgres_s),
             resident_mib: memory.iter().map(Memory::resident_mib).collect(),
             private_mib: memory.iter().map(Memory::private_mib).collect(),
         }
     };
     clusters.iter().zip(before).map(cost).collect()
+}
+
+/// Returns the memory of each node without PostgreSQL.
+pub fn memory(cluster: &Cluster) -> Vec<Memory> {
+    cluster.numbers().into_iter().map(|k| Memory::of(&manager_processes(cluster, k))).collect()
 }
 
 /// Measures the cost of an idle cluster whose slots are consumed, and counts its Raft log entries.
@@ -67,11 +91,12 @@ pub fn idle(cluster: &mut Cluster) -> String {
             std::thread::sleep(Duration::from_secs(5));
         }
     });
-    let Cost { percent, resident_mib, private_mib } = costs.remove(0);
+    let Cost { percent, postgres_percent, resident_mib, private_mib } = costs.remove(0);
     let (entries, seconds) = (commit(cluster) - commit_before, IDLE.as_secs());
     format!(
-        "{percent:.2?} % of a core, {resident_mib:.1?} MiB resident, {private_mib:.1?} MiB \
-         private; {entries} log entries in {seconds} s"
+        "{percent:.2?} % of a core and {postgres_percent:.2?} % in PostgreSQL, \
+         {resident_mib:.1?} MiB resident, {private_mib:.1?} MiB private; {entries} log entries in \
+         {seconds} s"
     )
 }
 
@@ -109,6 +134,12 @@ fn manager_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
     all.into_iter().filter(|pid| *pid == node.daemon() || is_manager(&name(*pid))).collect()
 }
 
+/// Returns the postmaster and its children.
+fn postgres_processes(cluster: &Cluster, k: usize) -> Vec<i32> {
+    let postmaster = cluster.nodes[k].postmaster().expect("PostgreSQL is running");
+    children(postmaster).chain([postmaster]).collect()
+}
+
 fn children(parent: i32) -> impl Iterator<Item = i32> {
     let entries = fs::read_dir("/proc").expect("read /proc").flatten();
     let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
@@ -133,18 +164,18 @@ fn process_seconds(pid: i32) -> f64 {
     if is_read { time.tv_sec as f64 + time.tv_nsec as f64 / 1e9 } else { 0.0 }
 }
 
-fn cpu_seconds(cluster: &Cluster) -> Vec<f64> {
+fn cpu_times(cluster: &Cluster) -> Vec<CpuTime> {
     let of = |pid: i32| {
         // Fields 16 and 17 in proc(5) are the user and system time of the finished children, in
         // hundredths of a second. Twelve numeric fields precede them here.
         let children: i64 = stat_numbers(pid).iter().skip(12).take(2).sum();
         process_seconds(pid) + children as f64 / 100.0
     };
-    cluster
-        .numbers()
-        .into_iter()
-        .map(|k| manager_processes(cluster, k).into_iter().map(of).sum())
-        .collect()
+    let of_node = |k: usize| CpuTime {
+        manager_s: manager_processes(cluster, k).into_iter().map(of).sum(),
+        postgres_s: postgres_processes(cluster, k).into_iter().map(of).sum(),
+    };
+    cluster.numbers().into_iter().map(of_node).collect()
 }
 
 /// Measures the rebuild of a wiped member against a plain pg_basebackup run before and after it.

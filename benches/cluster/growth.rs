@@ -1,4 +1,5 @@
-//! Measures a node's memory and disk use over many configuration changes and switchovers.
+//! Measures a node's memory and disk use over many configuration changes and switchovers,
+//! and after a dump.
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
@@ -7,7 +8,8 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::cluster::{Cluster, wait_until};
-use super::{Arguments, http, plan};
+use super::memory::Memory;
+use super::{Arguments, cost, http, plan};
 
 /// Number of measurements after the first.
 const STEPS: usize = 10;
@@ -39,8 +41,9 @@ pub fn run(arguments: &Arguments) {
     }
     let (mut leader, started) = (cluster.wait_settled(120), Instant::now());
     println!(
-        "| Changes | Switchovers | Time (s) | Daemon (MiB) | Raft log (MiB) | Journal (MiB) \
-         | PostgreSQL's log (MiB) | All of raft.data_dir (MiB) |\n|---|---|---|---|---|---|---|---|"
+        "| Changes | Switchovers | Time (s) | Private memory (MiB) | Raft log (MiB) \
+         | Journal (MiB) | PostgreSQL's log (MiB) | All of raft.data_dir (MiB) |\n\
+         |---|---|---|---|---|---|---|---|"
     );
     println!("| 0 | 0 | 0 | {} |", usage(&cluster));
     for step in 1..=STEPS {
@@ -52,6 +55,14 @@ pub fn run(arguments: &Arguments) {
         let seconds = started.elapsed().as_secs();
         println!("| {changes} | {switchovers} | {seconds} | {} |", usage(&cluster));
     }
+    let mut dump_bytes = 0;
+    for node in &cluster.nodes {
+        let (status, dump) = http::get(&node.rest(), "/dump?history").expect("a response");
+        assert_eq!(status, 200, "{dump}");
+        dump_bytes += dump.len() as u64;
+    }
+    let (size, private) = (mib(dump_bytes), private_mib(&cluster));
+    println!("\nAfter a dump of all nodes ({size:.1} MiB), private memory is {private:.1} MiB.");
 }
 
 /// Changes a parameter of PostgreSQL once for each of the `numbers`, through all nodes.
@@ -90,21 +101,24 @@ fn switch_over(cluster: &Cluster, leader: usize) -> usize {
 /// Returns the table cells, each with the highest value of all nodes.
 fn usage(cluster: &Cluster) -> String {
     let of = |k: usize| {
-        let (node, state) = (&cluster.nodes[k], cluster.nodes[k].state());
+        let state = cluster.nodes[k].state();
         let bytes = |name: &str| file_bytes(&state.join(name));
         let server_log = bytes("postgresql/postgresql.log") + bytes("postgresql/postgresql.log.1");
-        [pss_bytes(node.daemon()), bytes("log"), bytes("journal"), server_log, file_bytes(&state)]
+        [bytes("log"), bytes("journal"), server_log, file_bytes(&state)]
     };
-    let nodes: Vec<[u64; 5]> = cluster.numbers().into_iter().map(of).collect();
+    let nodes: Vec<[u64; 4]> = cluster.numbers().into_iter().map(of).collect();
     let highest = |column: usize| nodes.iter().map(|node| node[column]).max().unwrap_or(0);
-    let cell = |column| format!("{:.1}", highest(column) as f64 / f64::from(1 << 20));
-    [0, 1, 2, 3, 4].map(cell).join(" | ")
+    let files = [0, 1, 2, 3].map(|column| format!("{:.1}", mib(highest(column))));
+    format!("{:.1} | {}", private_mib(cluster), files.join(" | "))
 }
 
-fn pss_bytes(pid: i32) -> u64 {
-    let text = fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("the daemon runs");
-    let kib = text.lines().find_map(|line| line.strip_prefix("Pss:")?.split_whitespace().next());
-    1024 * kib.and_then(|kib| kib.parse::<u64>().ok()).expect("the kernel reports the PSS")
+/// Returns the highest private memory of all nodes.
+fn private_mib(cluster: &Cluster) -> f64 {
+    cost::memory(cluster).iter().map(Memory::private_mib).fold(0.0, f64::max)
+}
+
+fn mib(bytes: u64) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
 }
 
 /// Returns the size of a file or of all files in a directory, or 0 if it does not exist.

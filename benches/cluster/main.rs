@@ -63,8 +63,8 @@ struct Arguments {
     /// Repetitions of each scenario
     #[arg(long, default_value_t = 3, value_parser = RangedU64ValueParser::<usize>::from(1..))]
     runs: usize,
-    /// Duration of the full_load scenario in minutes
-    #[arg(long, default_value_t = 1)]
+    /// Duration of the full_load scenario, or of the idle measurement with --patroni, in minutes
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     minutes: u64,
     /// The daemon binary to measure instead of this build's
     #[arg(long)]
