@@ -1,9 +1,12 @@
-//! Tests that the files of the Raft log and the journal stop growing.
+//! Tests that the files of the Raft log and the journal stop growing, and that the daemon returns
+//! the memory of a large response.
 use std::path::Path;
 
 use serde_json::json;
 use surus::host::storage::journal::Journal;
 use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};
+
+use crate::without_root::{inspect_daemon, number};
 
 /// The files settle at 3 to 5 MiB. sled writes several times this limit in each test.
 const FILE_BYTES_MAX: u64 = 12 << 20;
@@ -38,4 +41,41 @@ fn journal_reuses_space_of_old_records() {
         journal.append(flow, seq, &record).expect("append succeeds");
         assert_bounded(dir.path());
     }
+}
+
+/// Returns the size of a dump in bytes.
+fn request_dump(agent: &ureq::Agent, port: u16) -> usize {
+    let response = agent.get(format!("http://127.0.0.1:{port}/dump?history")).call();
+    let body = response.expect("the daemon responds").into_body().read_to_vec();
+    let body = body.expect("the body is complete");
+    serde_json::from_slice::<serde_json::Value>(&body).expect("the dump is valid JSON");
+    body.len()
+}
+
+/// The daemon releases the memory before it sends the end of the response. The connection stays
+/// open, so that its buffers are counted.
+#[test]
+fn daemon_returns_memory_of_dump() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let state = dir.path().join("raft");
+    let (dump_bytes, before_kib, after_kib) =
+        inspect_daemon(dir.path(), &state, |process, port| {
+            let private_kib =
+                || number(&process.join("smaps_rollup"), "Anonymous:").expect("a size");
+            let agent = ureq::Agent::new_with_defaults();
+            request_dump(&agent, port);
+            let before_kib = private_kib();
+            let line = |length: usize| {
+                let text = "word ".repeat(300) + &"x".repeat(1 + length % 100);
+                format!(
+                    "{}\n",
+                    json!({"at": "2026-01-01T00:00:00Z", "level": "INFO", "text": text})
+                )
+            };
+            let log: String = (0..4000).map(line).collect();
+            std::fs::write(state.join("recent.log.1"), log).expect("the log is written");
+            (request_dump(&agent, port), before_kib, private_kib())
+        });
+    assert!(dump_bytes > 1 << 20, "the dump has only {dump_bytes} bytes");
+    assert!(after_kib < before_kib + 1024, "memory grew from {before_kib} to {after_kib} KiB");
 }

@@ -12,8 +12,9 @@ use crate::ports::free_ports;
 use crate::prerequisite::has_root;
 
 /// Starts a daemon with this state directory, waits for its REST API, and returns the result of
-/// `inspect` on its /proc directory. The daemon has a low locked-memory limit, as in most shells.
-fn inspect_daemon<T>(dir: &Path, state: &Path, inspect: impl FnOnce(&Path) -> T) -> T {
+/// `inspect` on its /proc directory and that port. The daemon has a low locked-memory limit, as in
+/// most shells.
+pub fn inspect_daemon<T>(dir: &Path, state: &Path, inspect: impl FnOnce(&Path, u16) -> T) -> T {
     let ports = free_ports(2);
     let text = format!(
         "scope: s\nname: w\nrestapi: {{listen: '127.0.0.1:{}'}}\n\
@@ -33,13 +34,13 @@ fn inspect_daemon<T>(dir: &Path, state: &Path, inspect: impl FnOnce(&Path) -> T)
         assert!(started.elapsed() < Duration::from_secs(90), "the daemon is not listening");
         std::thread::sleep(Duration::from_millis(10));
     }
-    let seen = inspect(&Path::new("/proc").join(daemon.id().to_string()));
+    let seen = inspect(&Path::new("/proc").join(daemon.id().to_string()), ports[0]);
     daemon.kill().and_then(|()| daemon.wait()).expect("the daemon exits");
     seen
 }
 
 /// Returns the first number after `name` in a file under /proc.
-fn number(file: &Path, name: &str) -> Option<u64> {
+pub fn number(file: &Path, name: &str) -> Option<u64> {
     let text = fs::read_to_string(file).unwrap_or_default();
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
@@ -72,7 +73,7 @@ fn daemon_started_by_root_runs_as_state_directory_owner() {
         fs::create_dir(state).expect("made");
         account.own(state).expect("chown");
     }
-    let (runs_as, locks, score) = inspect_daemon(dir.path(), &given, |process| {
+    let (runs_as, locks, score) = inspect_daemon(dir.path(), &given, |process, _| {
         let score = fs::read_to_string(process.join("oom_score_adj")).unwrap_or_default();
         (uid(process), number(&process.join("limits"), "Max locked memory"), score)
     });
@@ -81,6 +82,6 @@ fn daemon_started_by_root_runs_as_state_directory_owner() {
         assert_eq!((locks, score.trim()), (Some(64 << 20), "-900"));
     }
     fs::write(kept.join("note"), "").expect("written");
-    let runs_as = inspect_daemon(dir.path(), &kept, uid);
+    let runs_as = inspect_daemon(dir.path(), &kept, |process, _| uid(process));
     assert_eq!(runs_as, Some(0), "the OS user could not read the existing files");
 }

@@ -9,6 +9,7 @@ mod body;
 pub(super) mod fuzz;
 pub mod handle;
 mod health_check_clients;
+mod large_body;
 mod reply;
 pub(crate) mod routes;
 pub(crate) mod server;

@@ -7,7 +7,7 @@ use actix_web::web::Bytes;
 use actix_web::{HttpResponse, HttpResponseBuilder};
 use serde_json::Value;
 
-use super::warning_headers;
+use super::{large_body, warning_headers};
 use surus_pure::config::RestApi;
 use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::patroni::{Answer, PATRONI_VERSION};
@@ -117,7 +117,7 @@ pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
             for header in headers {
                 response.insert_header(header);
             }
-            return response.body(body);
+            return large_body::finish(response, body);
         }
         Content::Json(body) => ("application/json", body),
         Content::Text(body) => ("text/html", body),
@@ -135,7 +135,7 @@ pub fn render(reply: Reply, restapi: &RestApi) -> HttpResponse {
         response.append_header((WARNING, value));
     }
     extra_headers(&mut response, restapi);
-    response.body(body)
+    large_body::finish(response, body.into())
 }
 
 fn server_header(tokens: &str) -> String {

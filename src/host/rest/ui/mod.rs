@@ -18,6 +18,7 @@ use flate2::write::GzEncoder;
 use tokio::sync::Mutex;
 
 use self::reports::Collector;
+use crate::os::allocator::release_free_memory;
 use crate::os::clock;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
@@ -101,7 +102,11 @@ impl WebView {
         let (reports, handle) = (self.collector.all(handle).await, handle.clone());
         let compute = move || {
             let data = snapshot(&handle, |it| web_view::live(it, &clock::wall(), &reports));
-            Body::new(data.to_string(), Compression::fast())
+            let body = Body::new(data.to_string(), Compression::fast());
+            // The compressed body may be too small to be sent as a large one.
+            drop((data, reports));
+            release_free_memory();
+            body
         };
         let body = web::block(compute).await.ok()?;
         *last = Some((body.clone(), Instant::now()));
