@@ -38,7 +38,7 @@ pub const BASEBACKUP: &str = "basebackup";
 
 const HOUR_MS: Millis = 3_600_000;
 /// The delays after a failed round or start.
-const DELAYS: Limits = Limits::up_to_a_minute(5_000);
+pub(crate) const DELAYS: Limits = Limits::up_to_a_minute(5_000);
 
 /// The knowledge of the replica build flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -115,6 +115,8 @@ struct Wait {
 pub struct RetrySchedule {
     backoff: Backoff,
     restore: Backoff,
+    /// The failed rounds of all builds with which this node has tried to create the cluster.
+    first_copy: Backoff,
     pub sync: SyncRetries,
     wait: Option<Wait>,
     circumstances: Circumstances,
@@ -192,10 +194,11 @@ impl RetrySchedule {
                 && machine.delay_name(*delay).is_some_and(|name| RETRY_DELAYS.contains(&name))
             {
                 let flow = machine.flow();
-                // A build stores its failures, and has already lengthened the delay.
-                let (earliest_at, due_at) = match flow {
-                    ReplicaBuild::ID => (now + SHORTEST_BUILD_DELAY_MS.min(*after), now + *after),
-                    _ => (now + *after, self.record_failure(*after, now)),
+                let (earliest_at, due_at) = match machine.as_any().downcast_ref() {
+                    Some(build) => {
+                        (now + SHORTEST_BUILD_DELAY_MS, self.of_build(build, *after, now))
+                    }
+                    None => (now + *after, self.record_failure(*after, now)),
                 };
                 let due_at = if self.has_changed { earliest_at } else { due_at };
                 self.wait = Some(Wait { flow, visit: *visit, delay: *delay, earliest_at, due_at });
@@ -208,6 +211,16 @@ impl RetrySchedule {
     pub fn restore_delay_ms(&mut self, now: Millis) -> Millis {
         self.restore.record_failure(now, RESTORE_DELAYS, 0);
         self.restore.due_at() - now
+    }
+
+    /// Returns the time of a build's next attempt. A build stores its failures, and has already
+    /// lengthened its delay. Each attempt to create the cluster begins a new build, however.
+    fn of_build(&mut self, build: &Machine<ReplicaBuild>, delay_ms: Millis, now: Millis) -> Millis {
+        if build.knowledge().creates && build.state() == replica_build::State::BackingOff {
+            self.first_copy.record_failure(now, replica_build::DELAYS, 0);
+            return self.first_copy.due_at().max(now + delay_ms);
+        }
+        now + delay_ms
     }
 
     /// Returns the time of the next attempt. A failure during an outage does not lengthen later
