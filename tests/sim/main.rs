@@ -10,6 +10,7 @@ mod cutover;
 mod exhaustive;
 mod fuzz;
 mod health;
+mod lasting_faults;
 mod linearizability;
 mod long_recovery;
 mod long_steps;

@@ -92,7 +92,7 @@ pub fn tag(world: &mut World, at: usize, tag: Tag) {
 }
 
 /// Reloads the node's configuration file.
-pub fn reload(world: &mut World, at: usize) {
+fn reload(world: &mut World, at: usize) {
     let host = &mut world.hosts[at];
     if let Some(daemon) = &mut host.daemon {
         daemon.reloads += 1;

@@ -77,6 +77,8 @@ pub struct Work {
     pub(crate) timeout_ms: Millis,
     /// The time for which a new replica has obtained no WAL.
     pub(crate) stall: Stall,
+    /// The host time at which a wait for a repair ends, and the number of reloads at its beginning.
+    pub(crate) repair_wait: Option<(Millis, u64)>,
     /// What is being run, or `None` while a child flow runs.
     pub(crate) unit: Option<WorkUnit>,
 }

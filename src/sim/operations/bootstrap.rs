@@ -55,12 +55,14 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
     replica::verify_copy(host, ctx)
 }
 
-pub fn await_repair(host: &mut Host, work: &Work, ctx: &Context) -> Progress {
+pub fn await_repair(host: &mut Host, work: &mut Work, ctx: &Context) -> Progress {
     let now = host.local(ctx);
-    if work.polls == 1
-        && let Some(daemon) = &mut host.daemon
-    {
-        return Again(daemon.retries.restore_delay_ms(now));
+    if let Some(daemon) = &mut host.daemon {
+        let begin = || (now + daemon.retries.restore_delay_ms(now), daemon.reloads);
+        let (due_at, reloads) = *work.repair_wait.get_or_insert_with(begin);
+        if now < due_at && reloads == daemon.reloads {
+            return Again(250);
+        }
     }
     match host.postgres.cluster() {
         Some(_) => Done(Report::Done),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use surus_pure::cluster::Millis;
 use surus_pure::flow::bootstrap::Bootstrap;
+use surus_pure::flow::promote::Promote;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::any::AnyMachine;
 use surus_pure::machine::{Flow, Machine};
@@ -106,7 +107,7 @@ pub(crate) fn excessive_cost(world: &mut World) -> Option<String> {
     let (ended, totals) = (costs.window.take(), Totals::of(world));
     let finding = ended.and_then(|window| {
         let rate = window.excessive_rate(world, &totals);
-        let what = rate.or_else(|| totals.growth_since(&window.at_start));
+        let what = rate.or_else(|| window.growth(&totals));
         Some(format!("in ten minutes of a lasting fault, {}", what.or_else(|| long_log(world))?))
     });
     let window = Window { began_at: now, at_start: totals, ..Window::default() };
@@ -121,7 +122,7 @@ fn is_outage(world: &World) -> bool {
         return false;
     }
     let is_strict = state.config.as_ref().is_some_and(|it| it["synchronous_mode_strict"] == true);
-    let lacks_standby = state.sync.as_ref().is_none_or(|sync| sync.sync_standby.is_empty());
+    let lacks_standby = world.hosts.iter().filter(|host| host.postgres.responds()).count() < 2;
     !world.checks.only_follows() && (world.leader().is_none() || is_strict && lacks_standby)
 }
 
@@ -157,8 +158,27 @@ impl Window {
             }
         }
         let count = totals.entries.saturating_sub(self.at_start.entries);
-        let limit = ENTRIES_PER_ATTEMPT * self.attempts_max();
+        // During an outage, every member with a server tries to lead.
+        let servers = world.hosts.iter().filter(|host| !host.member.witness).count() as u64;
+        let candidates = if self.has_outage { servers } else { 1 };
+        let limit = ENTRIES_PER_ATTEMPT * candidates * self.attempts_max();
         (count > limit).then(|| format!("the Raft log got {count} entries (limit {limit})"))
+    }
+
+    fn growth(&self, totals: &Totals) -> Option<String> {
+        // A server that was asked to promote may have written its timeline, even if the request has
+        // failed. That ID must not be used again (P2). One more promotion may be in progress.
+        let is_request = |step: &Step| step.flow == Promote::ID && step.state == "promoting";
+        let requests = self.operations.iter().filter(|(step, _)| is_request(step));
+        let limit = requests.map(|(_, count)| count).sum::<u64>() + 1;
+        let unused = totals.unused_timelines.saturating_sub(self.at_start.unused_timelines);
+        if unused > limit {
+            return Some(format!("{unused} timeline IDs were reserved in vain (limit {limit})"));
+        }
+        let before = |place: &String| self.at_start.longest_lists.get(place).copied().unwrap_or(0);
+        let mut lists = totals.longest_lists.iter();
+        let (place, length) = lists.find(|(place, it)| **it > before(place).max(ITEMS_MAX))?;
+        Some(format!("a list in {place} grew to {length} items"))
     }
 }
 
@@ -177,18 +197,6 @@ impl Totals {
         let reserved = u64::from(state.map_or(0, |state| state.timeline));
         let unused_timelines = reserved.saturating_sub(world.checks.timelines.len() as u64);
         Totals { entries: world.checks.applied, unused_timelines, longest_lists }
-    }
-
-    fn growth_since(&self, before: &Totals) -> Option<String> {
-        // One promotion may be in progress.
-        let wasted = self.unused_timelines.saturating_sub(before.unused_timelines);
-        if wasted > 1 {
-            return Some(format!("{wasted} timeline IDs were reserved and never used"));
-        }
-        let (place, length) = self.longest_lists.iter().find(|(place, length)| {
-            **length > before.longest_lists.get(*place).copied().unwrap_or(0).max(ITEMS_MAX)
-        })?;
-        Some(format!("a list in {place} grew to {length} items"))
     }
 }
 
