@@ -2,7 +2,7 @@
 //! and changes that have no cause.
 use super::active_faults;
 use super::liveness::{
-    bounded_cost, commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence,
+    bounded_cost, commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence, restore,
     second_site, silent_standby, successor, votes, write_pause,
 };
 use super::safety::{health_checks, patience};
@@ -10,6 +10,7 @@ use crate::engine::world::World;
 
 pub fn check(world: &mut World) {
     active_faults::watch(world);
+    restore::watch_second_primaries(world);
     let finding = patience::ended_needlessly(world);
     world.checks.record("P9", finding);
     let finding = long_steps::endless_standstill(world);

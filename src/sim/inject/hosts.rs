@@ -158,6 +158,8 @@ pub fn lose_all_data(world: &mut World, at: usize) {
     world.checks.disks_lost += 1;
     let host = &mut world.hosts[at];
     host.end_postgres(false, &mut world.ctx);
+    host.wal_files.lose(&mut world.ctx.archives);
+    host.wal_files.forget_written();
     host.postgres.empty();
     host.postgres.aside.clear();
     protect_only_stored(world);

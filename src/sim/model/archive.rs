@@ -36,8 +36,19 @@ impl File {
     }
 }
 
+/// A timeline that a server has begun without a valid lease: after a manual promotion, or after a
+/// promotion on a host that has slept beyond its lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnmanagedTimeline {
+    pub timeline: u32,
+    /// The ID of the timeline's first record.
+    pub first_record: u64,
+    /// Whether Surus knew of this timeline and still gave its ID to a leader.
+    pub is_knowingly_reused: bool,
+}
+
 /// The archive of one system identifier. It never replaces a file.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Archive {
     /// The segments, by timeline and number.
     segments: BTreeMap<(u32, usize), Vec<Record>>,
@@ -45,6 +56,9 @@ pub(crate) struct Archive {
     /// The base backups, by the ID of their last record. One is taken at the beginning of each
     /// timeline whose WAL goes to this archive.
     pub backups: BTreeSet<u64>,
+    /// The segments that were lost with their disk while they waited for this archive.
+    pub lost_segments: Vec<File>,
+    pub unmanaged: Vec<UnmanagedTimeline>,
 }
 
 impl Archive {
@@ -58,6 +72,12 @@ impl Archive {
                 self.histories.entry(timeline).or_insert(switches);
             }
         }
+    }
+
+    /// Deletes the history file and the segments of a timeline.
+    pub(crate) fn remove_timeline(&mut self, timeline: u32) {
+        self.histories.remove(&timeline);
+        self.segments.retain(|(of, _), _| *of != timeline);
     }
 
     pub(crate) fn history(&self, timeline: u32) -> Option<&[Switch]> {

@@ -177,6 +177,8 @@ pub struct Daemon {
     /// The newest timeline up to which all history files are known to be archived.
     pub(crate) archived_histories: Option<u32>,
     pub(crate) history_pass: Option<HistoryPass>,
+    /// The timelines of the second primaries that this daemon has heard of, for the check I-AR.
+    pub(crate) second_primaries: BTreeMap<u32, Sighting>,
     pub(crate) remote: RemoteWatch,
     pub(crate) pooler: Driver,
     pub(crate) pooler_facts: PoolerFacts,
@@ -199,6 +201,14 @@ pub struct Daemon {
     /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
     /// only a released command.
     pub(crate) proposals: Vec<(u64, LogEntry)>,
+}
+
+/// The first report of a second primary.
+pub(crate) struct Sighting {
+    /// The real time in ms.
+    pub at: Millis,
+    /// The latest lease epoch at that time.
+    pub epoch: u64,
 }
 
 /// An unfinished pass over the history files below the timeline of a primary.
@@ -242,6 +252,7 @@ impl Daemon {
             shutdown: None,
             archived_histories: None,
             history_pass: None,
+            second_primaries: BTreeMap::new(),
             remote: RemoteWatch::default(),
             pooler: Driver::default(),
             pooler_facts: PoolerFacts::default(),

@@ -1,8 +1,9 @@
 //! The files of a host that concern its archive: those that wait for it, and those fetched from
-//! an upstream. A waiting file outlives its data directory, because Surus retains it.
+//! an upstream. A waiting file outlives a rewind or a new copy, because Surus retains it, but not
+//! the loss of the disk.
 use std::collections::VecDeque;
 
-use super::archive::{File, SEGMENT_RECORDS, Site};
+use super::archive::{Archives, File, SEGMENT_RECORDS, Site};
 use crate::postgres::data_directory::Cluster;
 use surus_pure::cluster::Millis;
 use surus_pure::postgres::wal::timeline_history::Lineage;
@@ -21,6 +22,8 @@ pub(crate) struct Pending {
 struct Written {
     system_identifier: u64,
     timeline: u32,
+    /// The ID of the timeline's first record. Two promotions can begin the same timeline.
+    first_record: Option<u64>,
     /// The number of the first segment that is not complete.
     next_segment: usize,
 }
@@ -46,8 +49,8 @@ pub(crate) struct WalFiles {
 impl WalFiles {
     /// Returns true if this host has begun the current timeline of `cluster`.
     pub(crate) fn writes(&self, cluster: &Cluster) -> bool {
-        let current = (cluster.system_identifier, cluster.wal.timeline());
-        self.written.is_some_and(|it| (it.system_identifier, it.timeline) == current)
+        let current = (cluster.system_identifier, first_record(cluster));
+        self.written.is_some_and(|it| (it.system_identifier, it.first_record) == current)
     }
 
     /// Records that this host has begun the current timeline of `cluster`. Segments that it has
@@ -61,7 +64,23 @@ impl WalFiles {
         {
             next_segment = next_segment.min(old.next_segment);
         }
-        self.written = Some(Written { system_identifier, timeline, next_segment });
+        let first_record = first_record(cluster);
+        self.written = Some(Written { system_identifier, timeline, first_record, next_segment });
+    }
+
+    /// Loses the waiting files with their disk. A lost history file is not recorded, because every
+    /// later leader on that history can archive it.
+    pub(crate) fn lose(&mut self, archives: &mut Archives) {
+        for Pending { system_identifier, file, .. } in self.pending.drain(..) {
+            if matches!(file, File::Segment { .. }) {
+                archives.own_mut(system_identifier).lost_segments.push(file);
+            }
+        }
+    }
+
+    /// Forgets which segments this host has written, because it can no longer archive the rest.
+    pub(crate) fn forget_written(&mut self) {
+        self.written = None;
     }
 
     /// Marks the segments within the first `length` records as ready, if this host wrote them.
@@ -77,4 +96,9 @@ impl WalFiles {
             self.pending.push_back(Pending { system_identifier, file, completed_at: now });
         }
     }
+}
+
+/// Returns the ID of the first record on the current timeline.
+pub(crate) fn first_record(cluster: &Cluster) -> Option<u64> {
+    cluster.wal.id(cluster.wal.start_of(cluster.wal.timeline()))
 }

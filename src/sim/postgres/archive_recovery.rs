@@ -60,6 +60,12 @@ pub(crate) fn restore(host: &mut Host, ctx: &Context) {
     host.postgres.server.iter_mut().for_each(|server| server.replayed = replayed);
 }
 
+/// Returns the first timeline from `lowest` on that has no history file in the host's archive. A
+/// promotion begins that timeline (xlog.c: StartupXLOG).
+pub(crate) fn first_unused(host: &Host, lowest: u32, ctx: &Context) -> u32 {
+    readable(host, ctx).map_or(lowest, |archive| archive.latest(lowest - 1) + 1)
+}
+
 /// Removes the records beyond the server's fixed target timeline. Returns `None` if the first
 /// record is beyond it, so that the stream ends.
 pub(crate) fn within_target(server: &Server, mut records: Vec<Record>) -> Option<Vec<Record>> {

@@ -1,9 +1,13 @@
 //! Stores the WAL of both sites in their archives. It consumes no random numbers.
 use crate::engine::context::Context;
-use crate::model::archive::{File, SEGMENT_RECORDS};
+use crate::model::archive::{File, SEGMENT_RECORDS, UnmanagedTimeline};
 use crate::model::host::Host;
 use crate::model::remote_site::RemoteSite;
-use crate::model::wal_files::Pending;
+use crate::model::wal_files::{Pending, first_record};
+use surus_pure::cluster::Millis;
+
+/// The time in ms after which all connected members know what one member has seen.
+const SPREADS_MS: Millis = 6_000;
 
 /// Marks a primary's complete segments as ready, and archives the host's files that are due. After
 /// the primary has stopped, the daemon archives the remaining files.
@@ -11,10 +15,13 @@ pub(crate) fn run(host: &mut Host, ctx: &mut Context) {
     let Some(storage) = ctx.environment.archive else { return };
     let is_primary = host.postgres.runs_as_primary();
     if is_primary {
-        notice_promotion(host, ctx);
+        begin_timeline(host, ctx);
         if let Some(cluster) = host.postgres.cluster() {
             host.wal_files.collect_segments(cluster, host.postgres.flushed(), ctx.now);
         }
+    }
+    if host.postgres.removed {
+        host.wal_files.lose(&mut ctx.archives);
     }
     let has_archiver = match is_primary {
         true => host.postgres.is_active(),
@@ -38,15 +45,6 @@ pub(crate) fn can_archive(ctx: &Context) -> bool {
         && !fails.is_some_and(|(from, until)| (from..until).contains(&ctx.now))
 }
 
-/// Lets a primary archive a timeline that it has begun. No promise covers a manual promotion, or a
-/// promotion on a host that has slept beyond its lease. The timeline of such a promotion is
-/// archived only if Surus keeps it.
-pub(crate) fn notice_promotion(host: &mut Host, ctx: &mut Context) {
-    if !host.postgres.is_manually_promoted() && ctx.now >= host.guard.waking_until {
-        begin_timeline(host, ctx);
-    }
-}
-
 /// Marks the history file of the host's timeline as ready, unless the host has begun it earlier.
 pub(crate) fn begin_timeline(host: &mut Host, ctx: &mut Context) {
     let Some(cluster) = host.postgres.cluster() else { return };
@@ -55,13 +53,31 @@ pub(crate) fn begin_timeline(host: &mut Host, ctx: &mut Context) {
     }
     let (timeline, system_identifier) = (cluster.wal.timeline(), cluster.system_identifier);
     host.wal_files.begin_timeline(cluster);
-    let first_record = cluster.wal.id(cluster.wal.start_of(timeline));
-    ctx.archives.own_mut(system_identifier).backups.extend(first_record);
+    let is_unmanaged = host.postgres.is_manually_promoted() || ctx.now < host.guard.waking_until;
+    let is_known = has_seen_second_primary(host, timeline, ctx.now);
+    let archive = ctx.archives.own_mut(system_identifier);
+    archive.backups.extend(first_record(cluster));
+    if is_unmanaged && let Some(first_record) = first_record(cluster) {
+        let begun = UnmanagedTimeline { timeline, first_record, is_knowingly_reused: false };
+        archive.unmanaged.push(begun);
+    } else {
+        for earlier in archive.unmanaged.iter_mut().filter(|it| it.timeline == timeline) {
+            earlier.is_knowingly_reused |= is_known;
+        }
+    }
     if timeline > 1 && host.postgres.runs() {
         let file = File::History { timeline, switches: cluster.wal.history() };
         let pending = Pending { system_identifier, file, completed_at: ctx.now };
         host.wal_files.pending.push_back(pending);
     }
+}
+
+/// Returns true if the host's daemon saw a second primary on `timeline` well before the last lease
+/// ended, so that the arbiter could know of it.
+fn has_seen_second_primary(host: &Host, timeline: u32, now: Millis) -> bool {
+    let Some(daemon) = &host.daemon else { return false };
+    let sighting = daemon.second_primaries.get(&timeline);
+    sighting.is_some_and(|it| it.epoch < daemon.lease_epoch && it.at + SPREADS_MS < now)
 }
 
 /// Archives the WAL of the other site, except for the last `lag` records. A site that has stopped

@@ -45,7 +45,7 @@ pub fn ready(world: &mut World, at: usize, generation: u64) {
     host.guard.record_write_allowance(host.postgres.runs(), ctx);
     if host.postgres.is_writable() {
         host.postgres.flush_all();
-        archiver::notice_promotion(host, ctx);
+        archiver::begin_timeline(host, ctx);
         ctx.log(at, "PostgreSQL accepts writes");
         durability::promoted(world, at);
     }
@@ -62,6 +62,7 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     }
     // PostgreSQL replays all available WAL before it leaves recovery.
     archive_recovery::restore(host, ctx);
+    let has_command = archive_recovery::has_command(host);
     let (id, mut wanted) = (ctx.next_serial(), 0);
     if let Some(server) = &mut host.postgres.server {
         if server.stopping || !server.in_recovery {
@@ -73,6 +74,8 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     let Some(cluster) = host.postgres.cluster_mut() else { return };
     (cluster.standby, cluster.recovers) = (false, false);
     let timeline = wanted.max(cluster.wal.timeline() + 1);
+    let timeline =
+        if has_command { archive_recovery::first_unused(host, timeline, ctx) } else { timeline };
     if wanted > 0 {
         unique_timeline::begins(world, at, timeline);
     }
@@ -82,7 +85,7 @@ pub fn promoted(world: &mut World, at: usize, generation: u64) {
     postgres.flush_all();
     world.ctx.log(at, &format!("PostgreSQL was promoted to timeline {timeline}"));
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
-    archiver::notice_promotion(host, ctx);
+    archiver::begin_timeline(host, ctx);
     if ctx.now < host.end_command_hangs_until {
         host.postgres.server.iter_mut().for_each(|server| server.accepts = false);
         blocking::block(host, Blocker::EndCommand, ctx);

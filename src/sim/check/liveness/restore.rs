@@ -1,8 +1,31 @@
 //! Checks I-AR: once the faults have ended, a restore from any backup on the primary's history
 //! reaches the newest archived commit. The restore follows `latest`, as PostgreSQL does.
+//!
+//! The check disregards the damage that Surus has not caused: segments that were lost with the
+//! primary's disk, and the files of a server that was promoted without Surus. It does not disregard
+//! a missing history file, or a timeline ID that Surus has knowingly used a second time.
 use crate::engine::world::World;
-use crate::model::archive::{Archive, Site};
+use crate::model::archive::{Archive, File, SEGMENT_RECORDS, Site};
+use crate::model::daemon::Sighting;
 use crate::postgres::wal::Wal;
+
+/// Records which daemons have received the report of a second primary.
+pub(crate) fn watch_second_primaries(world: &mut World) {
+    let (at, epoch) = (world.ctx.now, world.checks.epoch);
+    for daemon in world.hosts.iter_mut().filter_map(|host| host.daemon.as_mut()) {
+        let cluster = daemon.core.cluster();
+        for report in daemon.core.received_facts().values() {
+            let is_leader = cluster.leader() == Some(report.facts.name.as_str());
+            if let Some(sql) = &report.facts.sql
+                && cluster.is_paused()
+                && !is_leader
+                && !sql.in_recovery
+            {
+                daemon.second_primaries.entry(sql.timeline).or_insert(Sighting { at, epoch });
+            }
+        }
+    }
+}
 
 /// Returns why a restore would not reach the newest archived commit now. Files that are still
 /// waiting for the archive can be the cause, so only a lasting result is a violation.
@@ -16,12 +39,45 @@ pub(crate) fn shortfall(world: &World) -> Option<String> {
     let Some((archive, end)) = archive.and_then(|it| Some((it, it.end_of(wal.timeline())?))) else {
         return Some(format!("the archive has no WAL of timeline {}", wal.timeline()));
     };
+    let archive = &without_outside_damage(archive, wal);
     let ancestors = wal.history().into_iter().map(|switch| switch.timeline);
     let starts = ancestors.chain([wal.timeline()]).map(|timeline| wal.start_of(timeline));
     // A backup from before a major upgrade, or before the other site wrote, needs another archive.
     let has_backup = |start: &usize| wal.id(*start).is_some_and(|id| archive.backups.contains(&id));
     let mut backups = starts.rev().take_while(has_backup);
     backups.find_map(|start| check_restore(archive, wal, start + 1, end))
+}
+
+/// Returns the archive as it would be without the damage that Surus has not caused. `wal` is the
+/// primary's.
+fn without_outside_damage(archive: &Archive, wal: &Wal) -> Archive {
+    let mut intact = archive.clone();
+    for segment in &archive.lost_segments {
+        intact.store(segment.clone());
+    }
+    let history = wal.history();
+    for other in archive.unmanaged.iter().filter(|it| !it.is_knowingly_reused) {
+        let timeline = other.timeline;
+        let is_on_history =
+            timeline == wal.timeline() || history.iter().any(|it| it.timeline == timeline);
+        if timeline > wal.timeline() {
+            // `surus doctor` reports such a timeline, and the operator deletes it.
+            intact.remove_timeline(timeline);
+        } else if is_on_history && !wal.has(wal.start_of(timeline), other.first_record) {
+            // The other server's files may have taken the place of these.
+            intact.remove_timeline(timeline);
+            intact.store(File::history(timeline, &history));
+            for segment in complete_segments(wal, timeline) {
+                intact.store(segment);
+            }
+        }
+    }
+    intact
+}
+
+fn complete_segments(wal: &Wal, wanted: u32) -> impl Iterator<Item = File> {
+    let all = (0..wal.len() / SEGMENT_RECORDS).filter_map(|number| File::segment(wal, number));
+    all.filter(move |file| matches!(file, File::Segment { timeline, .. } if *timeline == wanted))
 }
 
 /// Restores a backup of the first `length` records of `wal`, which must reach `end` records.
@@ -49,7 +105,8 @@ fn check_restore(archive: &Archive, wal: &Wal, length: usize, end: usize) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::archive::File;
+    use crate::fault::{Fault, Target};
+    use crate::inject::inject;
     use crate::plan::Plan;
     use crate::plan::archive::Storage;
     use crate::testing::run_until;
@@ -69,5 +126,20 @@ mod tests {
         archive.store(File::History { timeline: 2, switches: foreign.history() });
         archive.store(File::segment(&foreign, 1).expect("the segment is complete"));
         assert!(shortfall(&world).is_some_and(|it| it.contains("follows timeline 2, and lacks")));
+    }
+
+    #[test]
+    fn only_segments_that_were_lost_with_their_disk_may_be_missing() {
+        let mut world = World::new(Plan::quiet(1, 3));
+        world.ctx.environment.archive = Some(Storage::default());
+        world.ctx.environment.archiver_fails_ms = Some((15_000, 25_000));
+        run_until(&mut world, 22_000);
+        inject(&mut world, Fault::Replace { target: Target::Holder, ms: 5_000 });
+        run_until(&mut world, 45_000);
+        assert_eq!(shortfall(&world), None);
+        let archive = world.ctx.archives.own_mut(world.checks.identity.expect("a cluster exists"));
+        assert!(archive.lost_segments.len() > 1, "the primary had a backlog");
+        archive.lost_segments.remove(0);
+        assert!(shortfall(&world).is_some_and(|it| it.contains("timeline 1 follows timeline 2")));
     }
 }

@@ -73,7 +73,7 @@ impl Expectation {
         }
         for (standby, upstream) in &self.upstreams {
             validate("upstreams", standby, &[])?;
-            validate("upstreams", current_name(upstream), &[OTHER_SITE])?;
+            validate("upstreams", current_name(upstream), &[OTHER_SITE, "none"])?;
         }
         Ok(())
     }
@@ -104,9 +104,10 @@ impl Expectation {
         }
         for (standby, wanted) in &self.upstreams {
             let host = world.hosts.iter().find(|host| host.name == *standby);
-            let from = host.and_then(|host| host.postgres.server.as_ref()?.upstream);
-            let found = from.map(name_of);
-            same(&format!("upstream of {standby}"), Some(current_name(wanted)), found.as_deref())?;
+            let server = host.and_then(|host| host.postgres.server.as_ref());
+            let found = server.map(|it| it.upstream.map_or("none".into(), name_of));
+            let found = found.as_deref().or(Some("no running server"));
+            same(&format!("upstream of {standby}"), Some(current_name(wanted)), found)?;
         }
         let missing =
             if is_standby_cluster { second_site::missing(world) } else { world.missing() };
