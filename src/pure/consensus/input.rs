@@ -163,6 +163,9 @@ impl Consensus {
         if let Some(point) = points.find(|it| it.applies_to(cluster, &cluster.timelines)) {
             FactAdditions::of_mut(facts).handover = Some(point);
         }
+        if let Some(timeline) = self.evidence.seen.unreserved_timeline(cluster) {
+            FactAdditions::of_mut(facts).unreserved_timeline = Some(timeline);
+        }
         if let Some(position) = &self.saved.position {
             FactAdditions::of_mut(facts).saved_position = Some(position.clone());
         }

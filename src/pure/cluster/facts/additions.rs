@@ -113,6 +113,10 @@ pub struct FactAdditions {
     /// The newest timeline whose leader is known to have archived all histories up to its own.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archived_histories: Option<u32>,
+    /// The newest timeline that a server is known to have begun without a grant, as in a manual
+    /// promotion. The consensus sets it until a later timeline is reserved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreserved_timeline: Option<u32>,
     /// True if a write to the Raft log has been pending for `ttl`. The member cannot apply a grant.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub raft_log_hangs: bool,

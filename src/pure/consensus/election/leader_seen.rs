@@ -56,6 +56,14 @@ impl LeaderSeen {
         if self.timeline < cluster.binds_from { 0 } else { self.timeline }
     }
 
+    /// Returns the newest timeline if no grant has reserved it, as after a manual promotion. A rewind
+    /// removes it from the members but not from the archive, so its ID must not be used again.
+    pub(crate) fn unreserved_timeline(&self, cluster: &ClusterState) -> Option<u32> {
+        cluster.system_identifier()?;
+        let timeline = self.timeline(cluster);
+        (timeline > cluster.timeline.max(self.last.on)).then_some(timeline)
+    }
+
     /// Returns the last leader's position, if it still limits data loss.
     pub fn last_leader(&self, cluster: &ClusterState) -> LastLeader {
         self.last.binding(cluster)
@@ -158,6 +166,8 @@ impl LeaderSeen {
     pub fn observe(&mut self, ctx: &Context, facts: &Facts) {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
             self.learn(facts.last_leader);
+            let passed_on = FactAdditions::of(facts).unreserved_timeline;
+            self.timeline = self.timeline.max(passed_on.unwrap_or(0));
             self.learn_handover(ctx.cluster, facts);
         }
         self.observe_wal_end(ctx, facts);
