@@ -1,5 +1,5 @@
-//! Renders `docs/reference/cli.md` from the command tree. The options are left to `--help`.
-use clap::{Arg, Command};
+//! Renders `docs/reference/cli.md` from the command tree. Arguments are left to `--help`.
+use clap::Command;
 
 use super::help::{self, Group};
 
@@ -13,11 +13,11 @@ pub(super) fn markdown() -> String {
     for group in Group::ALL {
         let mut items = Vec::new();
         for top in surus.get_subcommands().filter(|command| Group::of(command) == group) {
-            for (name, command) in help::walk(top, top.get_name()) {
-                // A command that requires a subcommand is described by its subcommands.
-                if !command.is_subcommand_required_set() {
-                    items.push(wrap(&item(&name, command), "  "));
-                }
+            // `ctl` has the everyday commands, so each of its subcommands gets an item.
+            if top.get_name() == "ctl" {
+                items.extend(visible_subcommands(top).map(|command| item("ctl ", command)));
+            } else {
+                items.push(item("", top));
             }
         }
         blocks.push(format!("## {}", group.title()));
@@ -26,30 +26,20 @@ pub(super) fn markdown() -> String {
     blocks.join("\n\n") + "\n"
 }
 
-/// Returns a list item with the command's name, its positional arguments and its purpose.
-fn item(name: &str, command: &Command) -> String {
-    let mut synopsis = vec![name.to_owned()];
-    synopsis.extend(command.get_positionals().filter(|arg| !arg.is_hide_set()).map(usage));
+fn visible_subcommands(command: &Command) -> impl Iterator<Item = &Command> {
+    command.get_subcommands().filter(|child| !child.is_hide_set())
+}
+
+/// Returns a list item with the command's name, its purpose and the names of its subcommands.
+fn item(prefix: &str, command: &Command) -> String {
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-    format!("- `{}`: {}.", synopsis.join(" "), about.trim_end_matches('.'))
-}
-
-/// Returns a positional argument as it appears in a synopsis.
-fn usage(arg: &Arg) -> String {
-    let repeats = arg.get_num_args().is_some_and(|range| range.max_values() > 1);
-    let text = format!("{}{}", value(arg), if repeats { "..." } else { "" });
-    if arg.is_required_set() { text } else { format!("[{text}]") }
-}
-
-/// Returns the possible values of an argument if they are few, and otherwise its placeholder.
-fn value(arg: &Arg) -> String {
-    let choices = arg.get_possible_values();
-    let visible = choices.iter().filter(|choice| !choice.is_hide_set());
-    let choices: Vec<&str> = visible.map(|choice| choice.get_name()).collect();
-    if (1..=6).contains(&choices.len()) {
-        return choices.join("|");
+    let mut text = format!("- `{prefix}{}`: {}.", command.get_name(), about.trim_end_matches('.'));
+    let names: Vec<String> =
+        visible_subcommands(command).map(|child| format!("`{}`", child.get_name())).collect();
+    if !names.is_empty() {
+        text += &format!(" Subcommands: {}.", names.join(", "));
     }
-    arg.get_value_names().unwrap_or_default().join(" ")
+    wrap(&text, "  ")
 }
 
 /// Breaks text into lines at spaces outside code spans. Continuation lines start with `indent`.

@@ -4,10 +4,16 @@ import time
 
 from cluster_story import make_primary, members, start_cluster
 from hosts import Host, Lab, wait_until
-from pages import DOCS, Manual
+from pages import DOCS, Command, Manual
 
 PAGE = "backup.md"
 RECIPE = (DOCS / "recipes/pgbackrest.conf").read_text()
+
+
+def show_when_accepted(command: Command, host: Host, *patterns: str) -> None:
+    """Waits until the previous step no longer prevents a command, and shows the command."""
+    wait_until(f"`{command.text}` is accepted", lambda: host.attempt(f"{command.text} --dry-run").returncode == 0)
+    command.show(host, *patterns)
 
 
 def use_repository(manual: Manual, host: Host) -> None:
@@ -48,7 +54,7 @@ def restore(manual: Manual, pg1: Host, pg2: Host) -> None:
     target = pg2.sql("SELECT date_trunc('second', now())")
     pg2.sql("DROP TABLE orders")
     start = manual.command(PAGE, heading, "--to-time").using("'.*'", f"'{target}'")
-    start.show(pg1, "^Plan", "^Ready", "^Next")
+    show_when_accepted(start, pg1, "^Plan", "^Ready", "^Next")
     manual.command(PAGE, heading, "--switch").show(pg1, "^Plan", "^Success")
 
 
@@ -59,6 +65,6 @@ def run(manual: Manual, lab: Lab) -> None:
     start_cluster(hosts)
     take_first_backup(manual, pg1, pg2)
     clone(manual, lab)
-    manual.command(PAGE, "Test the backups", "--verify").show(pg1, "^Plan", "^Success")
+    show_when_accepted(manual.command(PAGE, "Test the backups", "--verify"), pg1, "^Plan", "^Success")
     pg1.wait("streaming=2")
     restore(manual, pg1, pg2)

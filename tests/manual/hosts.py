@@ -25,13 +25,13 @@ mkdir etc etc.work var var.work empty
 mount -t overlay overlay -o lowerdir=/etc,upperdir=etc,workdir=etc.work /etc
 mount -t overlay overlay -o lowerdir=empty,upperdir=var,workdir=var.work /var
 mount -t tmpfs tmpfs /run
-mkdir -p /run/bin /run/shared /etc/surus /var/lib /var/log /var/spool
+mkdir -p /run/bin /run/shared /etc/{postgresql,surus} /var/lib /var/log /var/spool
 ln -sfn /run /var/run
 install -d -o postgres -g postgres /run/postgresql /var/lib/{postgresql,surus} /var/{lib,log,spool}/pgbackrest
 touch /run/bin/surus
 mount --bind "$2" /run/bin/surus
 mount --bind ../shared /run/shared
-for directory in /dev/shm /mnt /tmp; do mount -t tmpfs tmpfs $directory; done
+for directory in /dev/shm /etc/postgresql /mnt /tmp; do mount -t tmpfs tmpfs $directory; done
 echo "$1" >/proc/sys/kernel/hostname
 echo ready
 exec env --ignore-signal=CHLD sleep infinity
@@ -123,7 +123,7 @@ class Host:
         self.file(CONFIG).write_text(text)
 
     def sql(self, statement: str) -> str:
-        return self.run("sudo -iu postgres psql -XAt -h /run/postgresql -v ON_ERROR_STOP=1", statement).strip()
+        return self.run("sudo -iu postgres psql -XAt -v ON_ERROR_STOP=1", statement).strip()
 
     def wait(self, conditions: str) -> None:
         self.run(f"surus ctl wait {conditions} --timeout {TIMEOUT_S}")

@@ -224,6 +224,8 @@ fn cell(value: Option<&Value>, multi_line: bool) -> String {
     }
 }
 
+/// Writes a tab in a value as `\t`, a newline as `\n`, and other control characters as `\r` or
+/// `\u{1b}`. A backslash is not escaped.
 fn tsv(columns: &[Column], rows: &[Row]) -> String {
     let heading = record(columns.iter().map(|column| column.key), "\t");
     let lines = rows.iter().map(|row| {

@@ -57,12 +57,11 @@ fn all_metrics() -> Vec<Metric> {
         let (name, help) = block.lines().next()?.split_once(' ')?;
         let kind = block.split_once(&format!("# TYPE {name} "))?.1.lines().next()?;
         let label = block.split_once("name=\"pg1\",").and_then(|(_, rest)| rest.split_once('='));
-        let values = block.lines().find_map(|line| line.strip_prefix("# Values:"));
         let (help, new) = help.split_once(" Prefer ").map_or((help, None), |(a, b)| (a, Some(b)));
         Some(Metric {
             name: name.into(),
             kind: kind.into(),
-            help: format!("{help}{}", values.unwrap_or_default()),
+            help: help.into(),
             label: label.map(|(label, _)| label.into()),
             replacement: new.map(|new| new.trim_end_matches('.').into()),
         })
@@ -82,22 +81,29 @@ fn promtool(command: &mut Command) -> Option<(bool, String)> {
 #[test]
 fn metrics_reference_is_up_to_date() {
     let all = all_metrics();
+    let current = |prefix: &'static str| {
+        all.iter().filter(move |it| it.name.starts_with(prefix) && it.replacement.is_none())
+    };
     let mut text = String::from(INTRODUCTION);
-    for (title, prefix) in [("Surus metrics", "surus_"), ("Patroni-compatible metrics", "patroni_")]
-    {
-        text += &format!("\n## {title}\n\n| Metric | Type | Meaning |\n|---|---|---|\n");
-        for it in all.iter().filter(|it| it.name.starts_with(prefix) && it.replacement.is_none()) {
-            let label = it.label.as_ref().map(|label| format!("{{{label}}}")).unwrap_or_default();
-            text += &format!("| `{}{label}` | {} | {} |\n", it.name, it.kind, it.help);
-        }
+    text += "\n## Surus metrics\n\nA name that ends in `_total` is a counter, and any other is a \
+             gauge.\n\n| Metric | Meaning |\n|---|---|\n";
+    for it in current("surus_") {
+        let kind = if it.name.ends_with("_total") { "counter" } else { "gauge" };
+        assert_eq!(it.kind, kind, "{}", it.name);
+        let label = it.label.as_ref().map(|label| format!("{{{label}}}")).unwrap_or_default();
+        text += &format!("| `{}{label}` | {} |\n", it.name, it.help);
     }
+    text += "\n## Patroni-compatible metrics\n\nThe response describes each of these metrics:\n\n";
+    let names: Vec<String> = current("patroni_").map(|it| format!("`{}`", it.name)).collect();
+    let lines: Vec<String> = names.chunks(3).map(|line| line.join(", ")).collect();
+    text += &format!("{}.\n", lines.join(",\n"));
     text += "\n## Metrics kept for compatibility\n\nThese metrics remain available, but \
              `promtool check metrics` reports their names or types as unconventional.\n\n\
-             | Metric | Type | Meaning | Use instead |\n|---|---|---|---|\n";
-    for Metric { name, kind, help, replacement, .. } in &all {
+             | Metric | Use instead |\n|---|---|\n";
+    for Metric { name, replacement, .. } in &all {
         if let Some(new) = replacement {
             assert!(recommended().contains(new), "{new} does not exist");
-            text += &format!("| `{name}` | {kind} | {help} | `{new}` |\n");
+            text += &format!("| `{name}` | `{new}` |\n");
         }
     }
     let file = repository("docs/reference/metrics.md");

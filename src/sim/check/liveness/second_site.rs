@@ -1,6 +1,21 @@
 //! Checks P11 for two sites that are operated as the manual describes. Every member of a standby
 //! cluster follows the other site, and a planned handover ends with every commit. The other site's
 //! slot exists for as long as that site needs it. `single_writer` detects two writable sites.
+//!
+//! The other site is a single WAL that can be unreachable, fail over, or follow this site. Without
+//! `peer_cluster`, the simulated operator only edits `standby_cluster`. With that key, the operator
+//! hands over with a token, and promotes the other site if this site loses its primary and its
+//! majority in a power failure. One host may survive, and a failover may be in progress. The other
+//! site then uses the permanent slot `other_site`. A returning site that reaches its peer must
+//! start no primary, unless the operator has requested a failover after the takeover (P1). If
+//! `standby_cluster` is removed by mistake, the other site fails after the promotion was refused,
+//! and the request must not take effect.
+//!
+//! Of 20 standby clusters, four also read the other site's archive, three follow only that archive,
+//! and three list three hosts. The leader of the listed hosts is down for a while, may itself be a
+//! standby, and may have the slot in use by another client. After the faults, the standby leader
+//! must have all archived WAL, or stream through its slot on that leader. Clusters without a host
+//! or with several hosts do not hand over.
 use super::recovery::{RECOVERY_MS_MAX, streams};
 use crate::engine::world::World;
 use crate::model::handover::FOREVER;
