@@ -15,6 +15,7 @@ use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::tree::tree;
 use crate::ctl::render::{terminal, units};
 use surus_pure::patroni::bodies::cluster::{Cluster, Row as Member};
+use surus_pure::patroni::bodies::diagnosis::Cause;
 
 const FIRST_OPTIONAL_COLUMN: usize = 10;
 /// A column that patronictl does not have. It is shown only while a replica is being built.
@@ -131,9 +132,18 @@ pub fn text(cluster: &str, body: &Cluster, layout: Layout) -> String {
     text_for_width(cluster, body, layout, terminal::width())
 }
 
+fn is_silent(body: &Cluster, member: &Member) -> bool {
+    let diagnosis = body.surus.members.get(&member.name).and_then(|it| it.diagnosis.as_ref());
+    diagnosis.is_some_and(|it| it.cause == Cause::Silent)
+}
+
 fn text_for_width(cluster: &str, body: &Cluster, layout: Layout, width: Option<usize>) -> String {
     let mut members = body.members.clone();
     if layout.format == Format::Pretty {
+        // `/cluster` repeats a member's last state until its report expires, as Patroni does.
+        for member in members.iter_mut().filter(|member| is_silent(body, member)) {
+            member.state = "unknown".into();
+        }
         // Only the pretty format includes unreachable members. People want to see which members are
         // missing, but programs count the listed members, as they do with patronictl.
         members.extend(body.surus.silent_members.iter().cloned());
@@ -228,6 +238,16 @@ mod tests {
             let table = text_for_width("batman", &typed(&body), Layout::default(), width);
             assert!(table.contains(" unknown |"), "{table}");
         }
+    }
+
+    #[test]
+    fn silent_leader_is_not_running_except_for_programs() {
+        let mut body = body();
+        body["surus"]["members"] = json!({"pg0": {"diagnosis": {"cause": "silent",
+            "severity": "critical", "description": "", "needs_operator": true, "remedy": ""}}});
+        let table = rendered(&typed(&body), Format::Pretty, false);
+        assert!(table.contains("| Leader  | unknown "), "{table}");
+        assert!(rendered(&typed(&body), Format::Tsv, false).contains("Leader\trunning"));
     }
 
     #[test]
