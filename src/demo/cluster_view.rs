@@ -85,8 +85,11 @@ impl Picture {
     /// Returns true if there is a leader and all other nodes are streaming.
     pub fn is_complete(&self) -> bool {
         let Some(leader) = self.leader() else { return false };
-        self.names.iter().all(|name| {
-            name == leader || self.member(name).is_some_and(|member| member.state == "streaming")
+        self.names.iter().zip(&self.latest).all(|(name, poll)| {
+            // The table shows the node's own response, which can be older than the leader's.
+            let is_shown_running = poll.own.as_ref().is_some_and(|own| own.state == "running");
+            let streams = self.member(name).is_some_and(|member| member.state == "streaming");
+            name == leader || streams && is_shown_running
         })
     }
 
@@ -187,6 +190,8 @@ mod tests {
         ));
         assert_eq!((picture.leader(), picture.is_complete()), (Some("n1"), false));
         picture.record(poll(0, "primary", 1, N1_LEADS));
+        assert!(!picture.is_complete(), "the table does not show n2 as running yet");
+        picture.record(poll(1, "replica", 1, N1_LEADS));
         assert!(picture.is_complete());
     }
 
