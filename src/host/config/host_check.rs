@@ -93,6 +93,7 @@ const CHECKS: &[Check] = &[
     Check::Warning(prerequisites::recovery_programs),
     Check::Warning(prerequisites::version),
     Check::Warning(prerequisites::watchdog),
+    Check::Warning(prerequisites::lost_and_found),
     Check::Warning(prerequisites::debian_cluster),
 ];
 

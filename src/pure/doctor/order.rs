@@ -41,7 +41,7 @@ const OUT_OF_SERVICE: [&str; 6] =
 /// The findings that explain a failed start better than its general remedy does.
 const PREVENT_START: [&str; 2] = ["unusable_programs", "port_taken_at_boot"];
 /// A finding, and the findings about the same member that it replaces.
-const REPLACES: [(&str, &[&str]); 22] = [
+const REPLACES: [(&str, &[&str]); 23] = [
     ("start_failed", &["crashed", "not_running", "no_wal", "not_listening", "no_answer"]),
     ("start_failed", &["missing_library", "invalid_settings", "pending_restart"]),
     ("crashed", &["not_running", "not_listening", "no_answer"]),
@@ -61,6 +61,7 @@ const REPLACES: [(&str, &[&str]); 22] = [
     ("unchecked_settings", &["reload_failed"]),
     ("reload_failed", &["reload_pending"]),
     ("unusable_programs", &["missing_programs", "cannot_reconnect"]),
+    ("unusable_files", &["lost_and_found"]),
     ("silent", &["unasked"]),
     ("raft_disk", &["silent", "unasked", "raft_unreachable"]),
     ("raft_unreachable", &["silent"]),

@@ -27,6 +27,18 @@ pub fn missing_programs(dir: &Path, missing: &[(&str, &str)]) -> Option<Finding>
     (!list.is_empty()).then(|| warning("missing_programs", text, remedy))
 }
 
+/// Returns the finding for a data directory whose `lost+found`, at `path`, is not readable.
+pub fn unreadable_lost_and_found(path: &Path) -> Finding {
+    let text = format!(
+        "pg_basebackup and pg_rewind cannot copy from this member, because PostgreSQL's OS user \
+         cannot read {}",
+        path.display()
+    );
+    let remedy = "make that OS user the owner of the directory, or set postgresql.data_dir to a \
+                  subdirectory of the mount point before it has data";
+    warning("lost_and_found", text, remedy)
+}
+
 /// Returns the finding for binaries that are newer than the supported versions.
 pub fn untested_version(version: Version) -> Option<Finding> {
     let (major, first, last) = (version.major(), MANAGED.start(), MANAGED.end());
