@@ -33,6 +33,8 @@ const INODES_MIN: u64 = 10;
 pub(crate) const CURRENT_LOGFILES: &str = "current_logfiles";
 /// Text that appears in the first log line of every start, in any language.
 const FIRST_LINE: &str = ", compiled by ";
+/// The start of the hint with which the postmaster stops writing to standard error.
+const REDIRECTION: &str = "Future log output will ";
 
 impl Server {
     /// Returns an exited server's last log lines as a message suffix. This call blocks.
@@ -129,9 +131,22 @@ impl ServerLog<'_> {
     /// Formats PostgreSQL's message, any full disk and the log's path as the suffix of a message.
     /// The disks are checked because PostgreSQL may have had no space to log the cause.
     fn explanation(&self, cause: Option<String>, log: &Path) -> String {
+        let is_in_syslog = cause.is_none() && log == self.log_path() && self.continues_in_syslog();
+        let place = match is_in_syslog {
+            true => "syslog, which log_destination selects".into(),
+            false => log.display().to_string(),
+        };
         let causes: Vec<String> = cause.into_iter().chain(self.full_disk()).collect();
         let separator = if causes.is_empty() { "" } else { ": " };
-        format!("{separator}{}; see {}", causes.join("; "), log.display())
+        format!("{separator}{}; see {place}", causes.join("; "))
+    }
+
+    /// Returns true if the last server that began to log has sent its messages to syslog instead.
+    fn continues_in_syslog(&self) -> bool {
+        let log = self.open_log(OpenOptions::new().read(true)).and_then(|log| read_tail(log, 0));
+        let text = log.unwrap_or_default();
+        let last = text.lines().rfind(|it| it.contains(FIRST_LINE) || it.contains(REDIRECTION));
+        last.is_some_and(|line| line.contains("log destination") && line.contains("syslog"))
     }
 
     /// Describes the first directory that PostgreSQL writes to and that lacks inodes, or has less
@@ -318,6 +333,21 @@ mod tests {
         assert_eq!(server.log_tail(), " and produced no output");
         fs::rename(&other, server.log_path()).expect("put in place");
         assert!(server.log_tail().contains("a secret"));
+    }
+
+    #[test]
+    fn syslog_is_named_if_it_has_the_cause() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let reason = |text: &str| {
+            fs::write(server.log_path(), text).expect("written");
+            server.log().reason_since(0)
+        };
+        let to_syslog = "LOG:  ending log output to stderr\n\
+                         HINT:  Future log output will go to log destination \"syslog\".\n";
+        assert!(reason(to_syslog).ends_with("; see syslog, which log_destination selects"));
+        let later_start = format!("{to_syslog}LOG:  starting PostgreSQL 15.1, compiled by gcc\n");
+        assert!(reason(&later_start).ends_with(state_files::SERVER_LOG));
     }
 
     /// The server log ends with the message that logging continues elsewhere.
