@@ -168,6 +168,8 @@ impl Server {
             false => Duration::MAX,
         };
         let program = program.measured_by(step).reported_as(CommandKind::Tool, "pg_rewind");
+        // As restore_command, WAL-G otherwise prefetches into pg_wal while pg_rewind changes it.
+        let program = program.env("WALG_DOWNLOAD_CONCURRENCY", "1");
         tokio::select! {
             result = program.run_with(&mut on_line) => result.map(|_| ()),
             problem = step.until_stalled(INTERVAL, standstill) => Err(problem),
@@ -390,6 +392,21 @@ mod tests {
             !disables_timeout(13).await,
             "PostgreSQL 13 refuses a session that sets this parameter"
         );
+    }
+
+    #[tokio::test]
+    async fn pg_rewind_disables_prefetching_of_wal_g() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let control = control_data("shut down");
+        let programs = [
+            ("postgres", "test $1 != --version || echo 'postgres (PostgreSQL) 15.1'"),
+            ("pg_controldata", control.as_str()),
+            ("pg_rewind", "test $1 = --help && exit; env | grep ^WALG_DOWNLOAD >&2; exit 1"),
+        ];
+        let server = with_programs(dir.path(), &programs);
+        let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+        let message = result.expect_err("pg_rewind fails");
+        assert!(message.says("WALG_DOWNLOAD_CONCURRENCY=1"), "{message}");
     }
 
     #[tokio::test]
