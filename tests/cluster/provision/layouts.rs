@@ -2,7 +2,9 @@
 //!
 //! Each layout has a tablespace and a separate WAL directory. Both members are rebuilt by `reinit`,
 //! and then automatically: one after its data was wiped, and the other after it has diverged.
-use std::fs;
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
 
 use serde_json::json;
 
@@ -27,6 +29,8 @@ enum Layout {
     MountPoints,
     /// Like `MountPoints`, and WAL-G and WAL-E keep their directories in `pg_wal`.
     ToolFiles,
+    /// Like `MountPoints`, and the data directory is also a mount point with `lost+found`.
+    DataMount,
 }
 
 macro_rules! cells {
@@ -42,18 +46,23 @@ cells! {
     base_backup_with_wal_disk: BaseBackup, WalDisk;
     base_backup_with_mount_points: BaseBackup, MountPoints;
     base_backup_with_tool_files: BaseBackup, ToolFiles;
+    base_backup_with_data_mount: BaseBackup, DataMount;
     delta_with_wal_disk: Delta, WalDisk;
     delta_with_mount_points: Delta, MountPoints;
     delta_with_tool_files: Delta, ToolFiles;
+    delta_with_data_mount: Delta, DataMount;
     pgbackrest_with_wal_disk: Pgbackrest, WalDisk;
     pgbackrest_with_mount_points: Pgbackrest, MountPoints;
     pgbackrest_with_tool_files: Pgbackrest, ToolFiles;
+    pgbackrest_with_data_mount: Pgbackrest, DataMount;
     script_with_wal_disk: Script, WalDisk;
     script_with_mount_points: Script, MountPoints;
     script_with_tool_files: Script, ToolFiles;
+    script_with_data_mount: Script, DataMount;
     keeping_script_with_wal_disk: ScriptWithKeepData, WalDisk;
     keeping_script_with_mount_points: ScriptWithKeepData, MountPoints;
     keeping_script_with_tool_files: ScriptWithKeepData, ToolFiles;
+    keeping_script_with_data_mount: ScriptWithKeepData, DataMount;
 }
 
 fn assert_layout_is_kept(method: Method, layout: Layout) {
@@ -72,7 +81,11 @@ fn assert_layout_is_kept(method: Method, layout: Layout) {
     };
     let wipe = |cluster: &mut Cluster, k: usize| {
         assert_eq!(cluster.nodes[k].stop(60), Some(0));
+        let is_mount = cluster.nodes[k].data().join("lost+found").exists();
         cluster.nodes[k].wipe_data();
+        if is_mount {
+            make_lost_and_found(cluster, &cluster.nodes[k].data());
+        }
         cluster.start(k);
     };
     let diverge = |cluster: &mut Cluster, k: usize| {
@@ -110,12 +123,29 @@ fn plan(tool: Tool, layout: Layout) -> Option<Mounted> {
         if layout != Layout::WalDisk {
             mounts.extend([wal, space]);
         }
+        if layout == Layout::DataMount {
+            mounts.push(node.data());
+        }
     }
     let mounted = Mounted::new(cluster, mounts)?;
     for dir in &mounted.mounts {
-        fs::create_dir_all(dir.join("lost+found")).expect("create the directory");
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(dir.join("lost+found"));
+        created.expect("create the directory");
+    }
+    if layout == Layout::DataMount {
+        let cluster = &mounted.cluster;
+        let (code, output) = cluster.surus(&["validate"], 0);
+        assert!(code == 0 && output.contains("cannot read"), "{output}");
+        cluster.nodes.iter().for_each(|node| make_lost_and_found(cluster, &node.data()));
+        assert!(!cluster.surus(&["validate"], 0).1.contains("lost+found"));
     }
     Some(mounted)
+}
+
+/// No tool can copy a data directory whose `lost+found` belongs to root.
+fn make_lost_and_found(cluster: &Cluster, data: &Path) {
+    fs::create_dir_all(data.join("lost+found")).expect("create the directory");
+    cluster.chown_to_daemon_user(&data.join("lost+found"));
 }
 
 /// Configures no other method, so that a failure is not hidden by a base backup.
@@ -160,4 +190,5 @@ fn assert_rebuilt(cluster: &mut Cluster, k: usize, layout: Layout, cause: fn(&mu
     for mount in ["wal", "space"] {
         assert_eq!(dir.join(mount).join("lost+found").exists(), layout != Layout::WalDisk);
     }
+    assert_eq!(data.join("lost+found").exists(), layout == Layout::DataMount);
 }

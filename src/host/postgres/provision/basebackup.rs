@@ -214,12 +214,8 @@ impl Server {
         on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
         self.write_passfile(&from.passfile).await?;
-        let program = self.script(call.command)?.args(call.arguments.clone()).measured_by(step);
-        let mut program =
-            self.filling_data_dir(program).reported_as(CommandKind::ReplicaMethod, call.name);
-        if let Some((name, path)) = self.passfile_env(&from.passfile) {
-            program = program.env(name, path);
-        }
+        // An invalid command line must fail before the data directory is marked.
+        self.script(call.command)?;
         if !call.keep_data && !self.is_empty_now().await? {
             return Err(problem!("{} is not empty", self.data_dir.display()));
         }
@@ -238,12 +234,7 @@ impl Server {
             let server = self.clone();
             blocking(move || server.postmaster().remove_stale_pid_file()).await??;
         }
-        let result = program
-            .run_with(&mut |_, line| {
-                on_event(CopyEvent::Said(line.to_owned()));
-                true
-            })
-            .await;
+        let result = self.run_program(step, call, from, on_event).await;
         if result.is_err() {
             self.make_absent_data_dir().await;
             self.release_linked_waldir().await;
@@ -254,6 +245,35 @@ impl Server {
             self.fill_waldir(waldir).await?;
         }
         self.finish_restore(target, COPIED.to_owned()).await?;
+        Ok(output)
+    }
+
+    /// Runs the method's program, and moves its files into place if they were staged.
+    async fn run_program(
+        &self,
+        step: &RunningStep,
+        call: &Call<'_>,
+        from: &Remote,
+        on_event: OnCopyEvent<'_>,
+    ) -> Result<Output, Problem> {
+        let staging = self.stage_for(call.command).await?;
+        let program = staging.program(self, call.command, &call.arguments)?.measured_by(step);
+        let mut program =
+            self.filling_data_dir(program).reported_as(CommandKind::ReplicaMethod, call.name);
+        if let Some((name, path)) = self.passfile_env(&from.passfile) {
+            program = program.env(name, path);
+        }
+        let result = program
+            .run_with(&mut |_, line| {
+                on_event(CopyEvent::Said(line.to_owned()));
+                true
+            })
+            .await;
+        // After a failure, a method with `keep_data` continues with the files that it has written.
+        let server = self.clone();
+        let moved = self.held.changing(move || server.unstage_data_dir()).await;
+        let output = result?;
+        moved??;
         Ok(output)
     }
 

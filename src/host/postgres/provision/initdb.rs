@@ -88,8 +88,17 @@ impl Server {
         scope: &str,
     ) -> Result<Output, Problem> {
         let arguments = bootstrap_arguments(method, scope, &self.data_dir);
-        let program = self.script(&method.command)?.args(arguments);
-        self.run_bootstrap_method(method, async { Ok(program) }, async { Ok(()) }).await
+        // An invalid command line must fail before the data directory is marked.
+        self.script(&method.command)?;
+        let program = async {
+            let staging = self.stage_for(&method.command).await?;
+            staging.program(self, &method.command, &arguments)
+        };
+        let completion = async {
+            let server = self.clone();
+            self.held.changing(move || server.unstage_data_dir()).await?
+        };
+        self.run_bootstrap_method(method, program, completion).await
     }
 
     /// Runs the `program` of a method, which is awaited once the data directory is marked as

@@ -5,6 +5,7 @@ pub(crate) mod delta_target;
 mod existing;
 pub(crate) mod external_conf;
 pub mod initdb;
+pub(crate) mod method_staging;
 pub(crate) mod needs;
 pub mod pg_rewind;
 pub(crate) mod preflight;
