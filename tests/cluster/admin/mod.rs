@@ -12,3 +12,4 @@ pub(crate) mod second_adoption;
 pub(crate) mod shutdown;
 pub(crate) mod single_node;
 pub(crate) mod wait;
+mod waiting_commands;

@@ -51,6 +51,11 @@ impl Incident {
         }
     }
 
+    /// Returns the end of `surus replay`, which describes the members.
+    pub fn members(&self) -> &str {
+        self.timelines[1].split_once("\nMembers at the time of the dump\n").expect("the members").1
+    }
+
     /// Returns the output of `surus ctl why` as one line.
     pub fn why(&self) -> String {
         let text =
