@@ -157,7 +157,7 @@ fn of_command(snapshot: &Snapshot, facts: &Facts, command: &CommandReport) -> Wa
         }
         CommandKind::PostBootstrap if is_restore => ("restore.check".into(), ""),
         CommandKind::PostBootstrap => (name.clone(), ", so that the bootstrap is retried"),
-        CommandKind::PrePromote => (name.clone(), ", which leaves the promotion to another member"),
+        CommandKind::PrePromote => (name.clone(), ", which cancels this promotion"),
         CommandKind::BeforeStop => (name.clone(), ", so that the stop continues"),
         CommandKind::Callback => (format!("callback {name}"), ""),
         CommandKind::Tool | CommandKind::Other => (name.clone(), ""),

@@ -104,3 +104,57 @@ async fn flooding_descendant_does_not_delay_completion() {
 fn shell(script: &str) -> Program {
     Program::new("sh", Path::new("/"), None).args(["-c", script])
 }
+
+/// Returns the report of the command that is reported as `name`, once `condition` accepts it.
+async fn report_when(name: &str, condition: impl Fn(&CommandReport) -> bool) -> CommandReport {
+    loop {
+        let mut reports = crate::progress::commands::long_running().into_iter();
+        if let Some(report) = reports.find(|it| it.name == name && condition(it)) {
+            return report;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn named_shell(name: &str, script: &str) -> Program {
+    let program = Program::new("sh", Path::new("/"), None).args(["-c", script]);
+    program.reported_as(CommandKind::Other, name).timeout(Duration::from_secs(120))
+}
+
+#[tokio::test]
+async fn last_output_of_running_command_is_reported() {
+    for (script, wanted) in [
+        ("printf '1 %%\\r2 %%\\rlocked'; sleep 600", &["1 %", "2 %", "locked"][..]),
+        ("printf closed; exec >&- 2>&-; sleep 600", &["closed"]),
+        ("yes again", &["again"]),
+    ] {
+        // The output without end may have been read up to the middle of a line.
+        let has_output = |it: &CommandReport| it.last_lines.len() >= wanted.len();
+        tokio::select! {
+            ended = named_shell("talks", script).run() => panic!("{script}: {ended:?}"),
+            report = report_when("talks", has_output) => {
+                assert_eq!(report.last_lines[..wanted.len()], *wanted);
+            }
+        }
+    }
+}
+
+/// Promise P9.
+#[tokio::test]
+async fn quiet_command_is_idle_only_if_nothing_works_for_it() {
+    let count = AtomicUsize::new(0);
+    let served = named_shell("served", "sleep 600")
+        .with_indirect_work(move || u64::try_from(count.fetch_add(1, SeqCst)).ok());
+    let reads = named_shell("reads", "while :; do cat /etc/passwd >/dev/null; sleep 1; done");
+    let sleeps = named_shell("sleeps", "sleep 600").with_indirect_work(|| Some(1));
+    let checks = async {
+        for name in ["reads", "served"] {
+            report_when(name, |it| it.elapsed_s > it.idle_s + 15).await;
+        }
+        report_when("sleeps", |it| it.idle_s > 22).await;
+    };
+    tokio::select! {
+        ended = async { tokio::try_join!(served.run(), reads.run(), sleeps.run()) } => panic!("{ended:?}"),
+        () = checks => {}
+    }
+}
