@@ -100,7 +100,9 @@ pub(super) fn of_flow(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
     if let Some(command) = additions.commands.iter().find(|it| blocks_flow(it.kind)) {
         return Some(of_command(snapshot, facts, command));
     }
-    let WaitingFlow { flow, state, elapsed_s, left_s } = additions.waiting_flow.as_ref()?;
+    let Some(WaitingFlow { flow, state, elapsed_s, left_s }) = &additions.waiting_flow else {
+        return before_planned_stop(snapshot, facts);
+    };
     // A later version may have more states.
     let (object, exit) = states::find(flow, state).unwrap_or(("its current step", Exit::Timer));
     let text = match additions.step.filter(StepReport::is_long) {
@@ -113,6 +115,28 @@ pub(super) fn of_flow(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
         exit: end_flow(snapshot, facts, exit),
         left_s: left_s.filter(|left_s| *left_s <= TIMER_SHOWN_S_MAX && exit != Exit::Source),
         last_lines: tool_output(facts),
+        is_command: false,
+        is_stalled: false,
+    })
+}
+
+/// Returns the wait for a step that precedes a planned stop. The flow stays in its serving state
+/// meanwhile, and the member reports the phase that will follow.
+fn before_planned_stop(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
+    let step = FactAdditions::of(facts).step.filter(|it| it.elapsed_s >= LONG_WAIT_MS / 1000)?;
+    let is_switchover = facts.phase == Phase::Demoting && !facts.leaving;
+    let exit = match step.step {
+        Step::Checkpoint | Step::Catchup if is_switchover => Exit::Switchover,
+        Step::Checkpoint => Exit::Shutdown,
+        Step::Catchup => Exit::Timer,
+        _ => return None,
+    };
+    Some(Wait {
+        subject: step.step.name().into(),
+        text: step.text(),
+        exit: end_flow(snapshot, facts, exit),
+        left_s: None,
+        last_lines: Vec::new(),
         is_command: false,
         is_stalled: false,
     })
@@ -134,7 +158,9 @@ pub(super) fn tool_output(facts: &Facts) -> Vec<String> {
     }
     match (&facts.build, additions.step) {
         (Some(build), Some(step)) if step.step == Step::BaseBackup && step.is_long() => {
-            build.last_lines.clone()
+            // pg_basebackup prints only its progress after this line.
+            let is_over = |line: &String| line.contains("for checkpoint") && build.bytes_done > 0;
+            build.last_lines.iter().filter(|line| !is_over(line)).cloned().collect()
         }
         _ => Vec::new(),
     }

@@ -2,6 +2,7 @@
 use super::{Fixture, NOW, fixture, found};
 use crate::cluster::facts::wait::{CommandKind, CommandReport, WaitingFlow};
 use crate::cluster::facts::{DataDirectory, FactAdditions, Phase};
+use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::{Initialize, Purpose};
 use crate::doctor::*;
 use crate::postgres::state::PgState;
@@ -103,4 +104,16 @@ fn waiting_flow_names_its_object_and_its_exit() {
     let in_service = explained(fixture(), "node", "comparing", 20);
     assert_eq!((in_service.id.as_str(), in_service.severity), ("waiting", Severity::Info));
     assert!(in_service.remedy.starts_with("wait (at most 20 s, "), "{in_service:?}");
+}
+
+#[test]
+fn checkpoint_before_planned_stop_names_its_exit() {
+    for (phase, exit) in [(Phase::Demoting, "flush s switchover"), (Phase::Restarting, "pg_ctl")] {
+        let (mut made, step) = (fixture(), Step::Checkpoint);
+        let report = StepReport { step, elapsed_s: 40, idle_s: 40, share: None, remaining_s: None };
+        FactAdditions::of_mut(made.facts(1)).step = Some(report);
+        made.facts(1).phase = phase;
+        let wait = found(&made).into_iter().find(|it| it.id == "waiting").expect("a wait");
+        assert!(wait.sentence.starts_with("checkpoint running") && wait.remedy.contains(exit));
+    }
 }
