@@ -11,6 +11,7 @@
 //! that checks keep between events is part of the simulation like any other state.
 pub mod active_faults;
 pub mod connected_peers;
+mod cost_account;
 mod lineage;
 pub mod liveness;
 pub mod operator_overrides;
@@ -125,7 +126,7 @@ pub struct Checks {
     /// The running long steps, by node.
     pub(crate) long_steps: BTreeMap<usize, Watch>,
     write_pause: pause_account::Account,
-    pub(crate) costs: liveness::bounded_cost::Costs,
+    pub(crate) costs: cost_account::Costs,
     /// The first violation during the current event.
     found: Option<Violation>,
 }

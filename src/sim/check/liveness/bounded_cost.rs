@@ -10,9 +10,9 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::bootstrap::Bootstrap;
 use surus_pure::flow::promote::Promote;
 use surus_pure::flow::replica_build::ReplicaBuild;
-use surus_pure::machine::any::AnyMachine;
-use surus_pure::machine::{Flow, Machine};
+use surus_pure::machine::Flow;
 
+use crate::check::cost_account::{Step, Totals, Window};
 use crate::engine::world::World;
 
 const SETTLING_MS: Millis = 180_000;
@@ -33,64 +33,6 @@ const ITEMS_MAX: usize = 300;
 const LINE_BYTES: usize = 20;
 /// The Raft log is compacted after about half as many entries.
 const LOG_ENTRIES_MAX: usize = 2_200;
-
-/// The costs since the last injected event.
-#[derive(Debug, Default)]
-pub(crate) struct Costs {
-    injected_at: Millis,
-    window: Option<Window>,
-}
-
-/// The work that one state of a flow does on one node.
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Step {
-    node: usize,
-    flow: &'static str,
-    state: &'static str,
-    /// The method and the source of a replica build, which tries each of them in one attempt.
-    choice: (usize, usize),
-}
-
-#[derive(Debug, Default)]
-struct Window {
-    began_at: Millis,
-    operations: BTreeMap<Step, u64>,
-    /// The journal records, by node.
-    records: BTreeMap<usize, u64>,
-    has_outage: bool,
-    at_start: Totals,
-}
-
-/// The quantities that only grow.
-#[derive(Debug, Default)]
-struct Totals {
-    entries: u64,
-    /// The timeline IDs that are reserved, less those that promotions account for.
-    unused_timelines: u64,
-    /// The length of the longest list in the replicated state and in each node's last records.
-    longest_lists: BTreeMap<String, usize>,
-}
-
-impl Costs {
-    /// Restarts the measurement, because a new fault or request justifies new work.
-    pub(crate) fn restart(&mut self, now: Millis) {
-        *self = Costs { injected_at: now, window: None };
-    }
-
-    pub(crate) fn count_operation(&mut self, node: usize, machine: &dyn AnyMachine) {
-        let Some(window) = &mut self.window else { return };
-        let build = machine.as_any().downcast_ref::<Machine<ReplicaBuild>>();
-        let choice = build.map_or((0, 0), |it| (it.knowledge().method, it.knowledge().source_at));
-        let step = Step { node, flow: machine.flow(), state: machine.state(), choice };
-        *window.operations.entry(step).or_default() += 1;
-    }
-
-    pub(crate) fn count_record(&mut self, node: usize) {
-        if let Some(window) = &mut self.window {
-            *window.records.entry(node).or_default() += 1;
-        }
-    }
-}
 
 /// Reports the first cost that has exceeded its limit in the window that ends now.
 pub(crate) fn excessive_cost(world: &mut World) -> Option<String> {
