@@ -2,6 +2,11 @@
 //!
 //! The routes ignore credentials, and return only what other routes return without a login. All
 //! work is caused by requests, so a page that is closed costs nothing.
+//!
+//! The page asks for new data twice a second while it is visible, and the daemon then asks the
+//! other members' REST APIs for their flows. Of a member that does not respond, only the state of
+//! the `node` flow is shown. Events are ordered by each member's wall clock. The findings about a
+//! host are renewed every 10 s.
 pub mod document;
 mod latest;
 mod reports;
