@@ -43,7 +43,7 @@ def clone(manual: Manual, lab: Lab) -> None:
     t1.wait("leader")
     log = manual.command("flows.md", "Bootstrap from a backup", "journalctl")
     steps = ["with pgbackrest", "to recover", "inherited archive_command", "recovery stopped", "as the primary"]
-    manual.report(log, t1, *steps, "initialized")
+    manual.report(log, t1, *steps, "cluster initialized")
 
 
 def restore(manual: Manual, pg1: Host, pg2: Host) -> None:

@@ -37,9 +37,10 @@ def first_start(manual: Manual, pg1: Host, pg2: Host) -> None:
     manual.report(manual.command(page, "Check the cluster", "ctl list"), pg1)
     manual.report(manual.command(page, "Check the cluster", "doctor"), pg1, "^No risks")
     log = manual.command("flows.md", "Initialization", "journalctl")
-    manual.report(log, pg1, "creates the", "with initdb", "starting PostgreSQL", "initialized", "the lock$")
+    steps = ["creates the", "with initdb", "INFO: starting PostgreSQL", "cluster initialized", "the lock$"]
+    manual.report(log, pg1, *steps)
     log = manual.command("flows.md", "Replica build", "journalctl")
-    manual.report(log, pg2, "building this", "starting PostgreSQL", "streaming from", r"following a leader \(pg1\)$")
+    manual.report(log, pg2, "building this", "INFO: starting PostgreSQL", "INFO: streaming", r"a leader \(pg1\)$")
 
 
 def switch_over(manual: Manual, pg1: Host) -> None:
@@ -138,7 +139,7 @@ def set_up_standby_cluster(manual: Manual, lab: Lab, pg1: Host) -> Host:
     start_cluster(site)
     manual.report(manual.command(page, "Set up a standby cluster", "ctl list"), site[0], TABLE)
     log = manual.command("flows.md", "Standby cluster", "journalctl")
-    manual.report(log, site[0], "creates the", "building this", "initialized", "streaming from", "the lock$")
+    manual.report(log, site[0], "creates the", "building this", "cluster initialized", "INFO: streaming", "the lock$")
     return site[0]
 
 
