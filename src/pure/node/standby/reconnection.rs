@@ -12,11 +12,30 @@ use crate::node::repair::{Order, Repair};
 /// The time after which `streaming` counts. PostgreSQL also shows it during a rejected attempt.
 const STREAMING_MS_MIN: Millis = 3_000;
 
-/// A period in which a standby has not streamed under one lease.
+/// A period in which a standby has not streamed, and no new leader has entered service.
 #[derive(Clone, Copy, Debug)]
 struct Interruption {
     since: Millis,
-    epoch: Option<u64>,
+    leader: Leader,
+}
+
+/// Changes when there is a new server to stream from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Leader {
+    /// The timeline that the last promotion has ended. A lease whose promotion fails does not
+    /// count, because a failing `pre_promote` causes a new lease after every `ttl`.
+    Primary(Option<u32>),
+    /// The epoch of the standby leader's lease.
+    Standby(Option<u64>),
+}
+
+impl Leader {
+    fn of(node: Observed) -> Leader {
+        match node.cluster.only_follows(node.dynamic) {
+            true => Leader::Standby(node.cluster.lease.as_ref().map(|lease| lease.epoch)),
+            false => Leader::Primary(node.cluster.history.last().map(|row| row.timeline)),
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -34,11 +53,15 @@ impl Reconnection {
 
     /// Records one round. Returns the order to rewrite the files if the interval changes.
     pub(super) fn observe(&mut self, node: Observed) -> Option<Order> {
+        // The end of a failed promotion leaves the standby as it was.
+        if node.phase == Phase::Demoting {
+            return None;
+        }
         self.streaming_since = node.streams().then(|| self.streaming_since.unwrap_or(node.now));
         let streams = self.streaming_since.is_some_and(|at| node.now >= at + STREAMING_MS_MIN);
         self.interruption = match self.lasting_interruption(node) {
             _ if streams || !may_wait(node) => None,
-            None => Some(Interruption { since: node.now, epoch: epoch(node) }),
+            None => Some(Interruption { since: node.now, leader: Leader::of(node) }),
             lasting => lasting,
         };
         let is_slow = self.interruption.is_some_and(|it| node.now >= it.since + LONGEST_DELAY_MS);
@@ -54,12 +77,8 @@ impl Reconnection {
     }
 
     fn lasting_interruption(&self, node: Observed) -> Option<Interruption> {
-        self.interruption.filter(|it| it.epoch == epoch(node) && may_wait(node))
+        self.interruption.filter(|it| it.leader == Leader::of(node) && may_wait(node))
     }
-}
-
-fn epoch(node: Observed) -> Option<u64> {
-    node.cluster.lease.as_ref().map(|lease| lease.epoch)
 }
 
 /// Returns true for a running standby that has a connection to retry, and that no commit awaits.
