@@ -1,4 +1,5 @@
 //! Applies configuration changes to a running server by rewriting its files and reloading it.
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use super::refused::warn_about_rejected_rule;
@@ -9,8 +10,11 @@ use crate::node::hooks::callbacks;
 use crate::node::source;
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
+use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::{HostPort, overridden};
+use surus_pure::flow::node::State;
 use surus_pure::operation::Source;
+use surus_pure::postgres::conninfo::parse_conninfo;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::state::Role;
 use surus_pure::problem::{Problem, problem};
@@ -131,9 +135,26 @@ fn upstream_to_configure(
     if known != Some(None) {
         return Ok(known);
     }
-    let text = server.conf_text()?;
-    let named = text.and_then(|text| setting_in(&text, "primary_conninfo"));
-    Ok(known.filter(|_| named.is_none_or(|upstream| upstream.is_empty())))
+    let text = server.conf_text()?.unwrap_or_default();
+    let setting = |name| setting_in(&text, name).filter(|value| !value.is_empty());
+    let Some(conninfo) = setting("primary_conninfo") else { return Ok(known) };
+    // After a failed promotion, the flow selects no upstream for as long as there is no leader.
+    let view = context.view();
+    let is_following = context.seen.borrow().node_state == Some(State::Following);
+    if !is_following || view.cluster.lease.is_some() {
+        return Ok(None);
+    }
+    let Some(source) = member_in(&conninfo, &view.cluster) else { return Ok(None) };
+    Ok(Some(Some(Source { slot: setting("primary_slot_name"), ..source })))
+}
+
+/// Returns the member to which a connection string leads.
+fn member_in(conninfo: &str, cluster: &ClusterState) -> Option<Source> {
+    let pairs = BTreeMap::from_iter(parse_conninfo(conninfo).ok()?);
+    let (host, port) = (pairs.get("host")?.clone(), pairs.get("port")?.parse().ok()?);
+    let address = Some(HostPort { host: host.clone(), port });
+    let member = cluster.members.values().find(|member| member.host_port() == address)?;
+    Some(Source { member: member.name.clone(), host, port, slot: None })
 }
 
 /// Writes the current passwords into the passfile entries of earlier upstreams too. Otherwise an
@@ -157,5 +178,34 @@ async fn log_overridden_settings(context: &NodeContext, server: &Server) {
         tracing::info!(
             "these settings of the dynamic configuration are overridden on this node: {found}"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use surus_pure::flow::node::Node;
+
+    /// A standby that is being detached must not get its former upstream again (P2).
+    #[actix::test]
+    async fn only_leaderless_replica_is_configured_with_upstream_of_its_files() {
+        let node = FakeNode::new("");
+        let server = node.context.server().expect("the node has a server");
+        let text = "primary_conninfo = 'host=10.0.0.2 port=5432'\nprimary_slot_name = 'n1'\n";
+        std::fs::write(server.data_dir.join("postgresql.conf"), text).expect("written");
+        node.enter_state("following", Node::default());
+        let upstream = |state| {
+            node.context.seen.borrow_mut().node_state = Some(state);
+            upstream_to_configure(&node.context, &server).expect("the file is readable")
+        };
+        let (member, host, slot) = ("n2".into(), "10.0.0.2".into(), Some("n1".into()));
+        assert_eq!(
+            upstream(State::Following),
+            Some(Some(Source { member, host, port: 5432, slot }))
+        );
+        assert_eq!(upstream(State::Detaching), None);
+        node.lease(2);
+        assert_eq!(upstream(State::Following), None);
     }
 }
