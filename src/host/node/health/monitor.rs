@@ -313,7 +313,7 @@ async fn query(context: &NodeContext) -> PollResult {
         Err(refusal @ Refusal::Denied(_)) => {
             // A server that asks for a password has finished recovery or is in hot standby, so the
             // control file is current.
-            let control = server.control().await.ok();
+            let control = server.control_summary().await.ok();
             let in_recovery = control.map(|control| !control.out_of_recovery());
             Err((Some(refusal), in_recovery))
         }
