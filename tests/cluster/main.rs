@@ -12,6 +12,7 @@ mod disk;
 mod failing_disk;
 mod failover;
 mod harness;
+mod lasting;
 mod membership;
 #[path = "../common/ports.rs"]
 mod ports;

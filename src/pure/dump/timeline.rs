@@ -113,7 +113,7 @@ impl Timeline {
         Ok(())
     }
 
-    /// Adds the first failures of `node`, and the history around them that its dump otherwise lacks.
+    /// Adds the first failures of `node`, and the history around them.
     fn add_first_failures(&mut self, node: &str, field: &Value) -> Result<(), Problem> {
         let gaps = self.gaps.entry(node.to_owned()).or_default();
         let excerpts = Option::<Vec<Excerpt>>::deserialize(field).unwrap_or_else(|error| {
