@@ -112,8 +112,8 @@ pub struct Checks {
     pub calm: SteadyState,
     /// The leader's WAL record count when the cluster became healthy, or `None` while unhealthy.
     pub well_with: Option<usize>,
-    /// The Raft log at the previous check, if the cluster had settled by then.
-    pub idle_at: Option<liveness::idle_log::Sample>,
+    /// The newest entry at the previous check, if the cluster had settled by then.
+    pub idle_at: Option<u64>,
     /// The oldest waiting commit on a leader that could release it, and the real time in ms since
     /// which it has waited.
     pub first_waiting: Option<(u64, Millis)>,

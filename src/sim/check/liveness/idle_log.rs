@@ -6,32 +6,25 @@ use surus_pure::cluster::Millis;
 /// Shortly after this real time in ms, all members have run for ten minutes and publish their keys.
 const KEYS_MS: Millis = 590_000;
 
-/// The Raft log at one check.
-#[derive(Clone, Copy, Debug)]
-pub struct Sample {
-    applied: u64,
-    /// The epoch of the last leader change whose phases are recorded.
-    measured_epoch: Option<u64>,
-}
-
-impl Sample {
-    /// The record of a leader change does not count. If commits stay blocked, the arbiter writes it
-    /// a minute after the grant, and only once.
-    fn has_entry_since(self, before: Sample) -> bool {
-        let records = u64::from(self.measured_epoch > before.measured_epoch);
-        self.applied > before.applied + records
-    }
-}
-
 /// Reports an entry that was written since the last check although the cluster had settled.
 pub fn written(world: &mut World) -> Option<String> {
     let (now, applied) = (world.ctx.now, world.checks.applied);
     let is_idle = world.checks.calm.is_settled(now) && now < KEYS_MS;
-    let last_change = world.checks.state.as_ref().and_then(|state| state.leader_changes.last());
-    let sample = Sample { applied, measured_epoch: last_change.map(|change| change.epoch) };
-    let before = std::mem::replace(&mut world.checks.idle_at, is_idle.then_some(sample));
-    let is_written = is_idle && before.is_some_and(|before| sample.has_entry_since(before));
+    let before = world.checks.idle_at.filter(|_| is_idle);
+    world.checks.idle_at = is_idle.then_some(applied);
+    let records = u64::from(has_new_leader_change(world));
+    let is_written = before.is_some_and(|before| before + records < applied);
     is_written.then(|| format!("entry {applied} was written although the cluster was idle"))
+}
+
+/// Returns true at the first check after the phases of the current leader's change were recorded.
+/// If commits stay blocked, the arbiter writes that entry a minute after the grant, and only once.
+fn has_new_leader_change(world: &mut World) -> bool {
+    let is_recorded = world.checks.state.as_ref().is_some_and(|state| {
+        state.leader_changes.last().is_some_and(|change| change.epoch == state.epoch)
+    });
+    let now = world.ctx.now;
+    world.checks.duration_of("the leader change is recorded", is_recorded, now) == 0 && is_recorded
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ cluster:
     peer_cluster: {host: elsewhere, port: 5432}
     slots: {other_site: {type: physical, cluster_type: primary}}
 story:
-- {at_ms: 20000, fault: {remote_down: {ms: 1000}}}
+- {at_ms: 21000, fault: {remote_failover: {lost_records: 4}}}
 - {at_ms: 29000, fault: {sites_change: {ms: 40000}}}
 - {at_ms: 29001, fault: {power_cut: {target: leader, ms: 60000}}}
-- {at_ms: 55000, expect: {leader: some, timeline: 3}}
+- {at_ms: 55000, expect: {leader: some, standby_leader: none, timeline: 3}}
