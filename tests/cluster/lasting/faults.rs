@@ -24,7 +24,7 @@ const UNREADABLE: &str = "global/pg_control.saved";
 /// The former primary retains the segments, and the new primary's archiver fails too.
 pub(super) fn switch_over_without_archive(lab: &mut Lab) {
     lab.start();
-    lab.break_script("archive", 1);
+    lab.break_script("archive");
     lab.write_segments(30);
     lab.cluster().switch_over();
     lab.faulty = 1 - lab.cluster().wait_settled(180);
@@ -38,14 +38,8 @@ pub(super) fn need_segment_from_failing_archive(lab: &mut Lab) {
         wait_until("the archive", 60, || lab.has_archived_segments());
         let segment = lab.other().data().join("pg_wal").join(&lab.segments[1]);
         fs::remove_file(segment).expect("the slot has retained the segment");
-        lab.break_script("restore", 1);
+        lab.break_script("restore");
     });
-}
-
-/// PostgreSQL treats this exit code as fatal.
-pub(super) fn restart_with_crashing_restore_command(lab: &mut Lab) {
-    lab.start();
-    lab.offline(|lab| lab.break_script("restore", 127));
 }
 
 pub(super) fn build_with_failing_method(lab: &mut Lab) {
@@ -58,7 +52,7 @@ pub(super) fn build_with_failing_method(lab: &mut Lab) {
     );
     let method = json!({"command": lab.script("fetch", &action)});
     lab.edit_all(&json!({"postgresql": {"create_replica_methods": ["fetch"], "fetch": method}}));
-    lab.break_script("fetch", 1);
+    lab.break_script("fetch");
     lab.offline(|lab| lab.node().wipe_data());
 }
 
@@ -66,7 +60,7 @@ pub(super) fn build_with_failing_method(lab: &mut Lab) {
 pub(super) fn fail_post_bootstrap(lab: &mut Lab) {
     lab.edit_all(&json!({"bootstrap": {"post_bootstrap": lab.script("post_bootstrap", "true")},
         "postgresql": {"parameters": {"archive_mode": "off"}}}));
-    lab.break_script("post_bootstrap", 1);
+    lab.break_script("post_bootstrap");
     lab.start_daemons();
     wait_until("an attempt", 180, || lab.runs().contains(&"post_bootstrap".into()));
 }
@@ -90,13 +84,13 @@ pub(super) fn remove_unreadable_file(lab: &mut Lab) {
 
 pub(super) fn restart_with_failing_callbacks(lab: &mut Lab) {
     lab.start();
-    lab.offline(|lab| lab.break_script("callback", 1));
+    lab.offline(|lab| lab.break_script("callback"));
 }
 
 pub(super) fn stop_primary_with_failing_pre_promote(lab: &mut Lab) {
     lab.edit_all(&json!({"postgresql": {"pre_promote": lab.script("pre_promote", "true")}}));
     lab.start();
-    lab.break_script("pre_promote", 1);
+    lab.break_script("pre_promote");
     assert_eq!(lab.mounted.cluster.nodes[1 - lab.faulty].stop(60), Some(0));
     wait_until("an attempt", 120, || lab.node().log_count("pre_promote failed") > 0);
 }

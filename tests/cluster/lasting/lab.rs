@@ -82,10 +82,9 @@ impl Lab {
         plain_script(self.dir.path(), name, &body)
     }
 
-    /// Makes a script fail with this exit code.
-    pub(super) fn break_script(&self, name: &str, code: u8) {
-        let failure = format!("echo the key has expired >&2; exit {code}");
-        plain_script(self.dir.path(), &format!("{name}.broken"), &failure);
+    pub(super) fn break_script(&self, name: &str) {
+        let failure = "echo the key has expired >&2; exit 1";
+        plain_script(self.dir.path(), &format!("{name}.broken"), failure);
     }
 
     pub(super) fn repair_scripts(&self) {

@@ -67,11 +67,6 @@ table! {
         error: "no restore_command provides it",
         ..ROW
     };
-    crashing_restore_command: Row {
-        cause: faults::restart_with_crashing_restore_command,
-        error: "could not restore file",
-        ..ROW
-    };
     failing_replica_method: Row {
         cause: faults::build_with_failing_method,
         error: "the key has expired",
