@@ -15,7 +15,7 @@ from pathlib import Path
 
 CONFIG = "/etc/surus/surus.yml"
 # A busy machine is many times slower than an idle one, and no duration is under test.
-TIMEOUT_S = 180
+TIMEOUT_S = 300
 
 # Runs as PID 1 of a host, and finally ignores SIGCHLD so that orphans leave no zombies. `surus doctor` warns of data on
 # a tmpfs, so /var is an overlay.
