@@ -123,7 +123,9 @@ class Host:
         self.file(CONFIG).write_text(text)
 
     def sql(self, statement: str) -> str:
-        return self.run("sudo -iu postgres psql -XAt -v ON_ERROR_STOP=1", statement).strip()
+        # The default directory of the socket differs between builds of PostgreSQL.
+        directory = '"$(sed -n 5p /var/lib/postgresql/*/postmaster.pid)"'
+        return self.run(f"sudo -iu postgres psql -XAt -h {directory} -v ON_ERROR_STOP=1", statement).strip()
 
     def wait(self, conditions: str) -> None:
         self.run(f"surus ctl wait {conditions} --timeout {TIMEOUT_S}")
