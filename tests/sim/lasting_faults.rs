@@ -270,6 +270,16 @@ fn promotion() {
 }
 
 #[test]
+fn pre_promote() {
+    Case {
+        cluster: "witnesses: 1, pre_promote: true",
+        faults: &["{fail_step: {target: any, step: promote.preparing, ms: MS}}", LEADER_LOST],
+        ..OUTAGE
+    }
+    .check();
+}
+
+#[test]
 fn archive() {
     Case {
         environment: "archive: {fails_ms: [40000, END]}",

@@ -77,6 +77,8 @@ impl Window {
         match (step.flow, step.state) {
             (ReplicaBuild::ID | Bootstrap::ID, _) => ATTEMPTS_MAX,
             (_, "adjusting_sync") => URGENT_ATTEMPTS_MAX,
+            // A standby is also compared with each member that tries to lead.
+            (_, "comparing") if self.has_outage => 2 * URGENT_ATTEMPTS_MAX,
             (_, "inspecting") => INSPECTIONS_PER_ATTEMPT * self.attempts_max(),
             _ => self.attempts_max(),
         }
