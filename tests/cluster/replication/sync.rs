@@ -144,7 +144,8 @@ fn disabling_synchronous_mode_unblocks_commits() {
     cluster.configure(leader, &json!({"synchronous_mode": false, "synchronous_mode_strict": null}));
     let write = || cluster.nodes[leader].sql("INSERT INTO acked VALUES (-1) RETURNING id");
     wait_until("a write", 10, || write().as_deref() == Some("-1"));
-    assert_eq!(cluster.nodes[leader].sql(NAMES).as_deref(), Some(""));
+    // After an earlier reload, the checkpointer can read the new file before the postmaster does.
+    wait_until("the empty setting", 10, || cluster.nodes[leader].sql(NAMES).as_deref() == Some(""));
 }
 
 /// Data without a copy ID, because Surus did not create it or the file was removed, cannot be
