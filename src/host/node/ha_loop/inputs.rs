@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::node::NodeContext;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::facts::{FactAdditions, Facts};
 use surus_pure::cluster::slots::watch::Observation;
 use surus_pure::cluster::stop::is_in_service;
 use surus_pure::cluster::sync::removal::Inquiry;
@@ -126,6 +126,11 @@ fn sources<'a>(
 /// Returns this node's facts, including the parts that only consensus tracks.
 pub(super) fn own_facts(context: &NodeContext, view: &View) -> Facts {
     let mut own = context.facts(0);
+    // Only the consensus knows whether the promotion of a standby cluster is held (P1).
+    if let Some(report) = view.facts.get(&context.id) {
+        FactAdditions::of_mut(&mut own).promotion_hold =
+            FactAdditions::of(&report.facts).promotion_hold;
+    }
     let previous = view.facts.get(&context.id).and_then(|reported| reported.facts.sql.as_ref());
     if let (Some(sql), Some(previous)) = (&mut own.sql, previous) {
         sql.carry_over_waits(previous);
