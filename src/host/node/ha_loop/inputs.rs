@@ -148,3 +148,24 @@ pub(super) fn methods(context: &NodeContext) -> Vec<Method> {
     };
     methods.unwrap_or_default().into_iter().map(plain).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::testing::FakeNode;
+    use surus_pure::cluster::standby_cluster::hold::Record;
+    use surus_pure::view::ReceivedFacts;
+
+    /// Promise P1.
+    #[actix::test]
+    async fn own_facts_have_the_hold_that_the_consensus_reports() {
+        let node = FakeNode::new("");
+        let hold = Some(Record { config_version: 7, is_held: true });
+        let mut facts = Facts::default();
+        FactAdditions::of_mut(&mut facts).promotion_hold = hold;
+        let mut view = View::clone(&node.context.view());
+        view.facts.insert(node.context.id, ReceivedFacts { facts: facts.into(), heard_at: 0 });
+        let own = own_facts(&node.context, &view);
+        assert_eq!(FactAdditions::of(&own).promotion_hold, hold);
+    }
+}
