@@ -306,8 +306,12 @@ fn permits_promotion(
     let mut own = context.facts(0);
     own.remote = Some(Box::new(facts.clone()));
     FactAdditions::of_mut(&mut own).remote_activity = activity;
+    let view = context.view();
+    // Only the facts that the consensus has published show a hold.
+    let published = view.facts.get(&context.id).map(|report| &*report.facts);
     context.dynamic().leaves_standby
-        && check_promotion(&context.view().cluster, section, Some(&own)).is_ok()
+        && !hold::is_held(&view.cluster, published)
+        && check_promotion(&view.cluster, section, Some(&own)).is_ok()
 }
 
 /// Adds the problems with the slot and with replay to `facts`. `answers` are those of all hosts.
