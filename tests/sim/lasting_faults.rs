@@ -25,7 +25,7 @@ const PORT_OF_N1: &str = "{take_port: {target: n1, ms: MS}}";
 const REINIT_N1: &str = "{reinitialize: {target: n1}}";
 const LEADER_LOST: &str = "{power_cut: {target: leader, ms: 20000}}";
 
-/// A persistent fault. In all texts, `MS` stands for its duration and `END` for its end.
+/// A persistent fault. In its strings, `MS` is replaced by its duration and `END` by its end time.
 #[derive(Clone, Copy)]
 struct Case {
     /// Keys of the scenario's `cluster` and `environment`.

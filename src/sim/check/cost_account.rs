@@ -37,7 +37,7 @@ pub(super) struct Window {
 #[derive(Debug, Default)]
 pub(super) struct Totals {
     pub(super) entries: u64,
-    /// The timeline IDs that are reserved, less those that promotions account for.
+    /// The number of reserved timeline IDs that no promotion has used.
     pub(super) unused_timelines: u64,
     /// The length of the longest list in the replicated state and in each node's last records.
     pub(super) longest_lists: BTreeMap<String, usize>,

@@ -12,9 +12,9 @@ use crate::plan::cutover::{Request, Scheduled};
 
 /// The interval at which a request without a visible effect is repeated, in ms.
 const REPEAT_MS: Millis = 500;
-/// The time after the story and the last long step, in ms, at which all requests are dropped.
+/// The time in ms from the last scheduled event or long step until all requests are dropped.
 const PATIENCE_MS: Millis = 30_000;
-/// The time after the story and the last long step, in ms, by which the operation must have ended.
+/// The time in ms from the last scheduled event or long step until the operation must have ended.
 const END_MS_MAX: Millis = 140_000;
 
 /// What the operator does about a request in the current stage.

@@ -132,7 +132,7 @@ pub(super) fn correct_passwords(lab: &mut Lab) {
     set_password(lab, "replication", "repl-geheim");
 }
 
-/// Moves a directory of the replica to a volume of its own, and fills that volume.
+/// Moves a directory of the replica to a separate volume, and fills that volume.
 fn fill_volume(lab: &mut Lab, dir: PathBuf) {
     lab.offline(|lab| {
         let earlier = dir.with_extension("earlier");
@@ -185,7 +185,7 @@ pub(super) fn stop_source_site(lab: &mut Lab) {
     listener.set_nonblocking(true).expect("the socket is valid");
     let connections = Arc::clone(&lab.source_connections);
     lab.source_listener = Some(thread::spawn(move || {
-        // The test ends this thread by dropping its own reference to the counter.
+        // This thread exits when the test has dropped its reference to the counter.
         while Arc::strong_count(&connections) > 1 {
             match listener.accept() {
                 Ok(_) => _ = connections.fetch_add(1, Ordering::Relaxed),

@@ -230,7 +230,7 @@ impl RetrySchedule {
         if self.circumstances.is_urgent {
             return now + first_ms;
         }
-        // The replay of a running standby says nothing about the step that has failed.
+        // While a standby runs, its replay position does not measure the failed step's progress.
         let reached = if self.inspection.postmaster_alive { 0 } else { self.replayed.0 };
         self.backoff.record_failure(now, Limits::up_to_a_minute(first_ms), reached);
         self.backoff.due_at()
