@@ -13,6 +13,7 @@ use crate::flow::standby::Standby;
 use crate::machine::Flow as _;
 use crate::patroni::snapshot::Snapshot;
 use crate::view::{MachineView, TransitionView};
+use crate::why::wait::TIMER_SHOWN_S_MAX;
 
 /// The number of states in the path that leads to the current state.
 const PATH_STATES_MAX: usize = 8;
@@ -111,6 +112,7 @@ impl NodeReport {
         // A flow that was resumed after a restart of the daemon has no transitions yet.
         position.enter(&machine.state);
         let left_ms = machine.until.and_then(|until| until.checked_sub(self.now_ms));
+        let left_ms = left_ms.filter(|left_ms| left_ms / 1000 <= TIMER_SHOWN_S_MAX);
         let until = |(now, left_ms): (i64, Millis)| now.checked_add_unsigned(left_ms);
         Flow {
             position,
@@ -278,4 +280,24 @@ fn micros(time: &str) -> Option<i64> {
 /// Like [`micros`], in milliseconds.
 pub(super) fn millis(time: &str) -> Option<i64> {
     micros(time).map(|us| us / 1000)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn timer_that_stands_for_no_limit_is_not_shown() {
+        let until_ms = |until: Millis| {
+            let machine = json!({"flow": "replica_build", "state": "copying", "until": until});
+            let report =
+                json!({"node": "n1", "wall": "1970-01-01T00:00:00Z", "machines": [machine]});
+            let report: NodeReport = serde_json::from_value(report).expect("the report is valid");
+            report.flow(&report.machines[0]).until_ms
+        };
+        assert_eq!(until_ms(60_000), Some(60_000));
+        assert_eq!(until_ms(30 * 86_400_000), None);
+    }
 }

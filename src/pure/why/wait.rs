@@ -17,7 +17,7 @@ use crate::view::MachineView;
 /// The time in one state from which a flow is reported as waiting.
 const LONG_WAIT_MS: Millis = 10_000;
 /// A longer timer stands for the absence of a limit.
-const TIMER_SHOWN_S_MAX: u64 = 48 * 3600;
+pub(crate) const TIMER_SHOWN_S_MAX: u64 = 48 * 3600;
 
 /// A waiting flow or a running command, as an operator reads it.
 #[derive(Clone, Debug, PartialEq, Eq)]
