@@ -228,7 +228,7 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
 
 /// Returns true while a pause forbids rewriting the configuration files.
 fn keeps_files(context: &NodeContext) -> bool {
-    let (view, own) = (context.view(), context.facts(0));
+    let (view, own) = (context.view(), context.own_facts());
     let facts = |id| if id == context.id { Some(&own) } else { context.reports(&view).get(id) };
     let has_applied = context.seen.borrow().versions.applied.is_some();
     Leadership::of(&view.cluster, &context.dynamic(), facts).keeps_files(has_applied)

@@ -114,8 +114,25 @@ impl NodeContext {
         self.config().tags.nofailover()
     }
 
-    /// Returns this node's facts for the other members. They carry the consensus `round` that
-    /// requested them, or 0 if unrequested.
+    /// Returns the facts on which this node bases its own decisions. They are current, and include
+    /// the parts that only the consensus tracks.
+    pub(crate) fn own_facts(&self) -> Facts {
+        let (mut own, view) = (self.facts(0), self.view());
+        let Some(published) = view.facts.get(&self.id).map(|report| &*report.facts) else {
+            return own;
+        };
+        // Without the hold, a refused promotion would take effect later (P1).
+        if let Some(hold) = FactAdditions::of(published).promotion_hold {
+            FactAdditions::of_mut(&mut own).promotion_hold = Some(hold);
+        }
+        if let (Some(sql), Some(previous)) = (&mut own.sql, &published.sql) {
+            sql.carry_over_waits(previous);
+        }
+        own
+    }
+
+    /// Returns the report that this node passes to the consensus. It carries the `round` that
+    /// requested it, or 0 if unrequested. Decisions use [`Self::own_facts`] instead.
     pub fn facts(&self, round: u64) -> Facts {
         let config = self.config();
         // To the cluster, an isolated server does not run.

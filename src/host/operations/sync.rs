@@ -88,7 +88,7 @@ pub(super) async fn await_first_standby(context: &NodeContext) {
 pub(super) async fn leave_before_planned_stop(context: &Rc<NodeContext>) {
     let view = context.view();
     let leader = view.cluster.leader().and_then(|name| context.reports(&view).named(name));
-    if view.cluster.sync.is_some() && must_leave_before_stop(&context.facts(0), leader) {
+    if view.cluster.sync.is_some() && must_leave_before_stop(&context.own_facts(), leader) {
         tokio::time::timeout(Duration::from_millis(LEAVE_MS), leave_set(context)).await.ok();
     }
 }

@@ -16,7 +16,7 @@ pub(crate) async fn with_cause(context: &NodeContext, mut command: Command) -> C
     if let Command::Release { reason, hand_over_to: None, .. } = &mut command {
         let flows = context.flows.borrow().clone();
         let is_disk_full = release_cause::depends_on_disk(&flows) && is_disk_full(context).await;
-        let (own, failure) = (context.facts(0), context.seen.borrow().shown.failure.clone());
+        let (own, failure) = (context.own_facts(), context.seen.borrow().shown.failure.clone());
         if let Some(specific) = release_cause::reason(&flows, &own, is_disk_full, &failure) {
             *reason = specific;
         }

@@ -342,7 +342,7 @@ fn cancel_reinitialize(context: &Rc<NodeContext>) -> Result<bool, Problem> {
 }
 
 fn dump(context: &Rc<NodeContext>) -> Value {
-    let own = context.facts(0);
+    let own = context.own_facts();
     let postgres = serde_json::to_value(&own).unwrap_or_default();
     let mut value = dump::assemble(
         &context.view(),

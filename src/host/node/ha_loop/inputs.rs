@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::node::NodeContext;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::{FactAdditions, Facts};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::slots::watch::Observation;
 use surus_pure::cluster::stop::is_in_service;
 use surus_pure::cluster::sync::removal::Inquiry;
@@ -37,7 +37,7 @@ pub fn situation(context: &NodeContext) -> Situation {
 /// Builds the situation, and requests the newer facts that it waits for.
 pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
     let (view, dynamic, settings) = (context.view(), context.dynamic(), context.settings());
-    let own = own_facts(context, &view);
+    let own = context.own_facts();
     let mut heard: BTreeMap<RaftId, &Facts> =
         view.facts.iter().map(|(id, reported)| (*id, &*reported.facts)).collect();
     heard.insert(context.id, &own);
@@ -123,21 +123,6 @@ fn sources<'a>(
     }
 }
 
-/// Returns this node's facts, including the parts that only consensus tracks.
-pub(super) fn own_facts(context: &NodeContext, view: &View) -> Facts {
-    let mut own = context.facts(0);
-    // Only the consensus knows whether the promotion of a standby cluster is held (P1).
-    if let Some(report) = view.facts.get(&context.id) {
-        FactAdditions::of_mut(&mut own).promotion_hold =
-            FactAdditions::of(&report.facts).promotion_hold;
-    }
-    let previous = view.facts.get(&context.id).and_then(|reported| reported.facts.sql.as_ref());
-    if let (Some(sql), Some(previous)) = (&mut own.sql, previous) {
-        sql.carry_over_waits(previous);
-    }
-    own
-}
-
 pub(super) fn methods(context: &NodeContext) -> Vec<Method> {
     let (config, dynamic) = (context.config(), context.dynamic());
     let methods = config.postgresql.as_ref().map(|p| p.methods(dynamic.standby_cluster.as_ref()));
@@ -147,25 +132,4 @@ pub(super) fn methods(context: &NodeContext) -> Vec<Method> {
         no_leader: m.no_leader,
     };
     methods.unwrap_or_default().into_iter().map(plain).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::node::testing::FakeNode;
-    use surus_pure::cluster::standby_cluster::hold::Record;
-    use surus_pure::view::ReceivedFacts;
-
-    /// Promise P1.
-    #[actix::test]
-    async fn own_facts_have_the_hold_that_the_consensus_reports() {
-        let node = FakeNode::new("");
-        let hold = Some(Record { config_version: 7, is_held: true });
-        let mut facts = Facts::default();
-        FactAdditions::of_mut(&mut facts).promotion_hold = hold;
-        let mut view = View::clone(&node.context.view());
-        view.facts.insert(node.context.id, ReceivedFacts { facts: facts.into(), heard_at: 0 });
-        let own = own_facts(&node.context, &view);
-        assert_eq!(FactAdditions::of(&own).promotion_hold, hold);
-    }
 }

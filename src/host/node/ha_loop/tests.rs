@@ -1,4 +1,4 @@
-use super::inputs::{methods, own_facts};
+use super::inputs::methods;
 use super::*;
 use crate::guard::deadline::lock;
 use crate::guard::watchdog_device::Watchdog;
@@ -239,7 +239,7 @@ async fn own_facts_include_lsn_since_which_commits_wait() {
     node.set_sql_facts(SqlFacts::default());
     let sql = Some(SqlFacts { waits_since: Lsn(7), ..SqlFacts::default() });
     node.receive_facts(Facts { raft_id: 1, sql, ..Facts::default() });
-    let own = own_facts(&node.context, &node.context.view());
+    let own = node.context.own_facts();
     assert_eq!(own.sql.map(|sql| sql.waits_since), Some(Lsn(7)));
 }
 

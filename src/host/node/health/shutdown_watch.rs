@@ -100,5 +100,5 @@ fn is_supervised(context: &NodeContext) -> bool {
 }
 
 fn is_responsible(context: &NodeContext) -> bool {
-    !is_supervised(context) && takes_over_shutdown(&context.view().cluster, &context.facts(0))
+    !is_supervised(context) && takes_over_shutdown(&context.view().cluster, &context.own_facts())
 }

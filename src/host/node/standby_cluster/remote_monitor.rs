@@ -303,15 +303,11 @@ fn permits_promotion(
     facts: &RemoteFacts,
     activity: Option<Activity>,
 ) -> bool {
-    let mut own = context.facts(0);
+    let mut own = context.own_facts();
     own.remote = Some(Box::new(facts.clone()));
     FactAdditions::of_mut(&mut own).remote_activity = activity;
-    let view = context.view();
-    // Only the facts that the consensus has published show a hold.
-    let published = view.facts.get(&context.id).map(|report| &*report.facts);
     context.dynamic().leaves_standby
-        && !hold::is_held(&view.cluster, published)
-        && check_promotion(&view.cluster, section, Some(&own)).is_ok()
+        && check_promotion(&context.view().cluster, section, Some(&own)).is_ok()
 }
 
 /// Adds the problems with the slot and with replay to `facts`. `answers` are those of all hosts.
@@ -392,7 +388,7 @@ fn remote_hosts(context: &NodeContext) -> RefMut<'_, RemoteHosts> {
 /// Replaces a record that is outdated since the remote has taken over. A failure is retried after
 /// the next inspection.
 async fn replace_outdated_record(context: &Rc<NodeContext>) {
-    let command = outdated_record(&context.view().cluster, &context.facts(0));
+    let command = outdated_record(&context.view().cluster, &context.own_facts());
     propose(context, command).await;
 }
 

@@ -42,7 +42,7 @@ impl Task for WalEndSearch {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let is_wanted = || {
             let has_position = context.seen.borrow().server.sql.is_some();
-            !has_position && wal_end::is_wanted(&context.view().cluster, &context.facts(0))
+            !has_position && wal_end::is_wanted(&context.view().cluster, &context.own_facts())
         };
         if !is_wanted() {
             context.seen.borrow_mut().server.wal_end = None;

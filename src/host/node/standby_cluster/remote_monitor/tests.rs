@@ -3,7 +3,10 @@ use serde_json::json;
 use super::*;
 use crate::node::standby_cluster::remote_choice::narrowed;
 use crate::node::testing::FakeNode;
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::state::Standby;
+use surus_pure::config::Dynamic;
 use surus_pure::operation::Source;
 
 /// Otherwise a base backup would start without a source, or from a different cluster.
@@ -48,4 +51,25 @@ async fn remote_is_healthy_only_while_leader_receives_wal() {
     assert_eq!(status_with(Some("streaming")), (true, true));
     let unhealthy = RemoteFacts { problems: vec!["it is away".into()], ..RemoteFacts::default() };
     assert!(!is_healthy(&node.context, &unhealthy));
+}
+
+/// Promise P1. Only the report that the consensus has published contains the hold.
+#[actix::test]
+async fn held_promotion_is_not_expected_after_the_loss_of_the_other_site() {
+    let node = FakeNode::new("");
+    node.configure(&json!({"standby_cluster": {"host": "10.1.0.1", "port": 5432}}));
+    let mut dynamic = Dynamic::clone(&node.context.dynamic());
+    let section = dynamic.standby_cluster.clone().expect("the section is configured");
+    dynamic.leaves_standby = true;
+    node.context.dynamic.send_replace(dynamic.into());
+    node.update_view(|view| view.cluster.standby = Some(Standby::default()));
+    node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
+    let lost = RemoteFacts::default();
+    assert!(permits_promotion(&node.context, &section, &lost, None));
+
+    let mut published = Facts { raft_id: 1, ..Facts::default() };
+    FactAdditions::of_mut(&mut published).promotion_hold =
+        Some(hold::Record { config_version: 0, is_held: true });
+    node.receive_facts(published);
+    assert!(!permits_promotion(&node.context, &section, &lost, None));
 }

@@ -46,7 +46,7 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
 
 /// Executes [`WorkUnit::WriteBuffers`](surus_pure::operation::WorkUnit::WriteBuffers).
 pub(crate) async fn write_buffers(context: &NodeContext) -> Result<Report, Problem> {
-    if background_outcome(context).is_none() && writes_buffers_first(&context.facts(0)) {
+    if background_outcome(context).is_none() && writes_buffers_first(&context.own_facts()) {
         let step = RunningStep::begin(Step::Checkpoint);
         if let Err(problem) = write_checkpoints(context, &step).await {
             tracing::info!("stopping PostgreSQL without a preceding checkpoint: {problem}");
