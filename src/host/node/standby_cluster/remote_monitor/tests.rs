@@ -64,7 +64,7 @@ async fn held_promotion_is_not_expected_after_the_loss_of_the_other_site() {
     node.context.dynamic.send_replace(dynamic.into());
     node.update_view(|view| view.cluster.standby = Some(Standby::default()));
     node.set_sql_facts(SqlFacts { in_recovery: true, ..SqlFacts::default() });
-    let lost = RemoteFacts::default();
+    let lost = RemoteFacts { address: section.address(), ..RemoteFacts::default() };
     assert!(permits_promotion(&node.context, &section, &lost, None));
 
     let mut published = Facts { raft_id: 1, ..Facts::default() };
