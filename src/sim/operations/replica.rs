@@ -1,5 +1,6 @@
 //! The operations that build a replica: `CheckMethod`, `CopyCluster`, `VerifyCopy`, `WatchReplay`
 //! and `ExamineCopy`.
+use crate::driver::archive::recovery_timeline::has_outdated_target;
 use crate::driver::facts;
 use crate::driver::long_step::{prolong, record_progress};
 use crate::driver::supervision;
@@ -147,6 +148,7 @@ pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
         Some(s) if s.accepts && s.upstream.is_none() && archive_recovery::has_command(host) => {
             Done(Report::Done)
         }
+        Some(s) if s.accepts && has_outdated_target(host, ctx) => Done(Report::Done),
         Some(_) => Again(200),
     }
 }

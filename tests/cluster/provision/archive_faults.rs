@@ -25,6 +25,30 @@ fn archiving_pair(dir: &Path, mut postgresql: Value) -> Option<(Cluster, usize, 
     Some((cluster, leader, replica))
 }
 
+/// Returns replica methods that begin with the backup in `dir`. Each run adds a line to `runs`.
+fn methods_with_old_backup(dir: &Path) -> Value {
+    let body = format!(
+        "echo >> {}\nfor a; do case $a in \
+         --datadir=*) cp -a {}/. \"${{a#*=}}\" || exit; esac; done",
+        dir.join("runs").display(),
+        dir.join("backup").display()
+    );
+    json!({"create_replica_methods": ["old", "basebackup"],
+        "old": {"command": plain_script(dir, "old.sh", &body)}})
+}
+
+/// Takes the backup that [`methods_with_old_backup`] restores.
+fn take_backup(cluster: &Cluster, leader: usize, dir: &Path) {
+    let address = cluster.address(leader);
+    let source = format!(
+        "host={} port={} user=postgres password={PASSWORD}",
+        address.host, address.postgresql
+    );
+    let program = bin_dir().expect("the cluster is running").join("pg_basebackup");
+    let to = dir.join("backup").display().to_string();
+    as_postgres(&program.display().to_string(), &["-N", "-c", "fast", "-d", &source, "-D", &to]);
+}
+
 #[track_caller]
 fn wait_for_finding(cluster: &Cluster, k: usize, id: &str) -> Finding {
     let mut found = None;
@@ -47,13 +71,14 @@ fn write_segment(cluster: &Cluster, leader: usize, id: u32) -> String {
 }
 
 /// The fork is ahead of the replica, so PostgreSQL would accept the foreign timeline and never
-/// stream again. The fixed target must not keep the replica from following the next leader.
+/// stream again. The fixed target must not keep a replica or a new copy from following the next
+/// leader.
 #[test]
 fn replica_ignores_foreign_timeline_and_follows_next_one() {
     let dir = scripts();
-    let Some((mut cluster, leader, replica)) = archiving_pair(dir.path(), json!({})) else {
-        return;
-    };
+    let methods = methods_with_old_backup(dir.path());
+    let Some((mut cluster, leader, replica)) = archiving_pair(dir.path(), methods) else { return };
+    take_backup(&cluster, leader, dir.path());
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
     write_segment(&cluster, leader, 1);
     let fork = cluster.nodes[leader].sql("SELECT pg_current_wal_lsn()").expect("an LSN");
@@ -78,31 +103,29 @@ fn replica_ignores_foreign_timeline_and_follows_next_one() {
     wait_until("the third row", 60, || cluster.stored(leader).len() == 3);
     wait_until("the new history", 60, || dir.path().join("00000003.history").exists());
     assert_eq!(fs::read_to_string(path).expect("the file is kept"), foreign);
+
+    // Without the new history, a copy of the old backup starts with the target 1.
+    fs::remove_file(dir.path().join("00000003.history")).expect("remove the history file");
+    let started = "SELECT pg_postmaster_start_time()";
+    let before = cluster.nodes[leader].sql(started);
+    let name = &cluster.nodes[leader].name;
+    let (code, output) = cluster.ctl(replica, &["reinit", "e2e", name, "--force"]);
+    assert_eq!(code, 0, "{output}");
+    let timeline = "SELECT received_tli FROM pg_stat_wal_receiver WHERE status = 'streaming'";
+    wait_until("the new copy", 60, || cluster.nodes[leader].sql(started) > before);
+    wait_until("the new timeline", 60, || {
+        cluster.nodes[leader].sql(timeline).as_deref() == Some("3")
+    });
 }
 
 /// A rejected login must not cost the copy. Once the leader confirms that the segment is gone, the
 /// next method runs.
 #[test]
 fn replica_without_wal_is_reported_and_built_by_next_method() {
-    let Some(bin) = bin_dir() else { return };
     let dir = scripts();
-    let (backup, runs) = (dir.path().join("backup"), dir.path().join("runs"));
-    let body = format!(
-        "echo >> {}\nfor a; do case $a in \
-         --datadir=*) cp -a {}/. \"${{a#*=}}\" || exit; esac; done",
-        runs.display(),
-        backup.display()
-    );
-    let methods = json!({"create_replica_methods": ["old", "basebackup"],
-        "old": {"command": plain_script(dir.path(), "old.sh", &body)}});
+    let methods = methods_with_old_backup(dir.path());
     let Some((mut cluster, leader, replica)) = archiving_pair(dir.path(), methods) else { return };
-    let address = cluster.address(leader);
-    let source = format!(
-        "host={} port={} user=postgres password={PASSWORD}",
-        address.host, address.postgresql
-    );
-    let (program, to) = (bin.join("pg_basebackup"), backup.display().to_string());
-    as_postgres(&program.display().to_string(), &["-N", "-c", "fast", "-d", &source, "-D", &to]);
+    take_backup(&cluster, leader, dir.path());
     assert_eq!(cluster.nodes[replica].stop(30), Some(0));
     let segments = [1, 2, 3].map(|id| write_segment(&cluster, leader, id));
     wait_until("the archive", 60, || dir.path().join(&segments[2]).exists());
@@ -116,6 +139,7 @@ fn replica_without_wal_is_reported_and_built_by_next_method() {
     let alter = |option: &str| {
         cluster.nodes[leader].column(&format!("ALTER ROLE replicator {option}")).expect("accepted");
     };
+    let runs = dir.path().join("runs");
     let copies = || fs::read_to_string(&runs).expect("the method has run").lines().count();
     let before = copies();
     alter("NOLOGIN");

@@ -33,6 +33,8 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL_MS: Millis = 30_000;
 /// The delays while a standby waits for the history of the leader's timeline.
 const HISTORY_DELAYS: Limits = Limits { first_ms: 500, longest_ms: CHECK_INTERVAL_MS };
+/// The interval at which a replica build compares its fixed target with the cluster's timeline.
+const BUILD_INTERVAL: Duration = Duration::from_secs(1);
 const ARCHIVE: &str = "the WAL archive";
 const SETTINGS_QUERY: &str = "SELECT pg_catalog.current_setting('recovery_target_timeline'), \
     pg_catalog.current_setting('restore_command')";
@@ -68,6 +70,31 @@ pub(crate) async fn limits_at_start(
         tracing::info!("starting PostgreSQL with recovery_target_timeline = {timeline}");
     }
     StartLimits { without_archive: collides, last_timeline: fixed }
+}
+
+/// Waits until the cluster is on a later timeline than the fixed target of the running server. If
+/// the server follows `latest`, this never completes.
+pub(crate) async fn until_target_is_outdated(context: &NodeContext, server: &Server) {
+    let fixed = loop {
+        tokio::time::sleep(BUILD_INTERVAL).await;
+        // A new copy accepts no connections until it is consistent.
+        match recovery_settings(server).await {
+            Ok((Some(fixed), _)) => break fixed,
+            Ok((None, _)) => return std::future::pending().await,
+            Err(problem) => tracing::debug!(%problem, "could not read the target timeline"),
+        }
+    };
+    while !known(context, 0).is_some_and(|known| known.is_beyond(fixed)) {
+        tokio::time::sleep(BUILD_INTERVAL).await;
+    }
+}
+
+/// Returns the running server's fixed target timeline and its restore_command, if it has them.
+async fn recovery_settings(server: &Server) -> Result<(Option<u32>, Option<String>), Problem> {
+    let rows = server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?;
+    let row = rows.first().ok_or("PostgreSQL did not report its recovery settings")?;
+    let command = row.get(1).filter(|command| !command.is_empty()).map(str::to_owned);
+    Ok((row.get(0).and_then(|text| text.parse().ok()), command))
 }
 
 /// Returns the restore_command that `files` set, unless it is empty.
@@ -199,13 +226,8 @@ async fn check(
     sql: &SqlFacts,
 ) -> Result<Option<(Option<u32>, Target)>, Problem> {
     let server = context.server()?;
-    let rows = server.session("Surus timelines").await?.rows(SETTINGS_QUERY).await?;
-    let row = rows.first().ok_or("PostgreSQL did not report its recovery settings")?;
-    let running = row.get(0).and_then(|text| text.parse().ok());
-    let command = match sql.in_recovery {
-        true => row.get(1).filter(|command| !command.is_empty()).map(str::to_owned),
-        false => context.configured_restore_command(),
-    };
+    let (running, command) = recovery_settings(&server).await?;
+    let command = if sql.in_recovery { command } else { context.configured_restore_command() };
     let found = find_target(context, &server, command.as_deref(), BACKGROUND_TIMEOUT).await;
     let found = found.or_unknown("check the timeline history files").flatten();
     let Some((_, target)) = found.filter(|(known, _)| known.is_confirmed) else { return Ok(None) };

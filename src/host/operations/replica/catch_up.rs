@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use crate::node::health::monitor;
 use crate::node::provision::progress;
-use crate::node::standby::repair;
 use crate::node::standby::stalled_replay::{self, Obstacle, ReplayWatch};
+use crate::node::standby::{foreign_history, repair};
 use crate::node::standby_cluster::remote_choice;
 use crate::node::{NodeContext, config_files, source};
 use crate::os::clock;
@@ -32,7 +32,8 @@ const POLL_MS_MAX: Millis = 500;
 
 /// Waits until the new replica is built, as [`Completion`] defines it. There is no timeout except
 /// the flow's delay. A restore_command that does not return also ends the wait, because it may
-/// delay the replica on purpose, and otherwise only the `node` flow can bypass it.
+/// delay the replica on purpose, and otherwise only the `node` flow can bypass it. So does an
+/// outdated target timeline, because a server is restarted for a new target only while it serves.
 ///
 /// # Errors
 /// Returns an error if PostgreSQL exits, or if the copy can never catch up with its upstream.
@@ -42,6 +43,7 @@ pub async fn watch_replay(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     tokio::select! {
         built = until_built(context) => built?,
         _ = server.restore_command_hangs(restore_max) => {}
+        () = Box::pin(foreign_history::until_target_is_outdated(context, &server)) => {}
         obstacle = Box::pin(until_stranded(context, upstream.as_ref())) => {
             let member = upstream.as_ref().map_or("", |source| &source.member);
             let reason = match obstacle {

@@ -19,6 +19,12 @@ pub(crate) fn confirmed_target(host: &Host, ctx: &Context) -> Option<Target> {
     if known(host, ctx)?.is_confirmed { target(host, ctx) } else { None }
 }
 
+/// Returns true if the cluster is on a later timeline than the fixed target of the host's standby.
+pub(crate) fn has_outdated_target(host: &Host, ctx: &Context) -> bool {
+    let fixed = host.postgres.server.as_ref().and_then(|server| server.recovery.target_timeline);
+    fixed.is_some_and(|fixed| known(host, ctx).is_some_and(|known| known.is_beyond(fixed)))
+}
+
 fn known(host: &Host, ctx: &Context) -> Option<Known> {
     if ctx.environment.archive.is_none() && !ctx.plan.reads_remote_archive() {
         return None;
