@@ -60,7 +60,8 @@ impl Tracker {
     /// Adds the record to this member's report, which may itself cause a hold.
     pub(crate) fn annotate(&mut self, cluster: &ClusterState, own: &mut Facts) {
         self.observe(cluster, own);
-        if self.is_reported && cluster.standby.is_some() {
+        // A daemon's first report can precede the replay of its log.
+        if self.newest.is_held || self.is_reported && cluster.standby.is_some() {
             FactAdditions::of_mut(own).promotion_hold = Some(self.newest);
         }
     }

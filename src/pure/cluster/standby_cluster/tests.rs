@@ -191,6 +191,15 @@ fn saved_hold_of_a_canceled_request_does_not_hold_the_next_one() {
     assert_eq!(check_after_loss(&mut tracker, &cluster), Ok(()));
 }
 
+#[test]
+fn saved_hold_is_reported_before_the_log_is_replayed() {
+    let (mut cluster, mut tracker) = (cluster(), hold::Tracker::default());
+    edit(&mut cluster);
+    tracker.hold(cluster.config_version);
+    let first = reported(&mut tracker, &ClusterState::default(), Facts::default());
+    assert!(hold::is_held(&cluster, Some(&first)));
+}
+
 /// Spec: PA-45, SC-35.
 #[test]
 fn promotion_waits_for_end_of_pause() {

@@ -45,7 +45,8 @@ impl Continuity {
         }
     }
 
-    /// Sets `awaits_leader` in this member's next report.
+    /// Sets `awaits_leader` in this member's next report. This does not depend on `peer_cluster`,
+    /// because a daemon's first report can precede the replay of the entry that sets it.
     pub(crate) fn annotate(
         &mut self,
         ctx: &Context,
@@ -53,9 +54,6 @@ impl Continuity {
         voters: &[RaftId],
         own: &mut Facts,
     ) {
-        if ctx.cluster.config.as_ref().is_none_or(|config| !config["peer_cluster"].is_object()) {
-            return;
-        }
         if *self == Continuity::Unbroken && has_majority_returned(ctx, gossip, voters) {
             *self = Continuity::Interrupted;
         }
