@@ -1,6 +1,6 @@
 scenario: >-
   A failover in the other site loses WAL that this site has received. That site refuses its
-  demotion, because this site can be rewound only to a primary.
+  demotion until this site has been repaired.
 source: promise P11
 cluster:
   config:

@@ -1,6 +1,6 @@
 scenario: >-
   The only member that was repaired after a failover in the other site is lost during a handover. A
-  diverged member is elected, and gives way when the repaired member returns.
+  diverged member is elected, and the handover completes.
 source: promise P11
 cluster:
   config:

@@ -295,4 +295,20 @@ mod tests {
         assert_eq!((change.left, change.phases.writable), (None, None));
         assert!(change.phases.promoted.is_some());
     }
+
+    #[test]
+    fn standby_leader_is_recorded_without_accepting_writes() {
+        let mut fixture = Fixture::new();
+        let config = serde_json::json!({"standby_cluster": {"host": "elsewhere"}});
+        fixture.dynamic = Dynamic::from_value(Some(&config));
+        fixture.grant(1, 1);
+        fixture.at(900, None);
+        fixture.gossip.record_response(1000, 1);
+        fixture.at(1001, None);
+        fixture.grant(2, 2);
+        fixture.at(3000, None);
+        fixture.receive_facts(3300, 2, standby(1));
+        assert_eq!(fixture.at(7999, None), None);
+        assert!(fixture.at(8000, None).is_some_and(|change| change.phases.writable.is_none()));
+    }
 }

@@ -257,7 +257,7 @@ fn handover_for_missing_wal(s: &Sources) -> Option<HandOver> {
     };
     let own = s.heard.get(&s.own)?;
     let is_promoting = s.dynamic.leaves_standby && !hold::is_held(s.cluster, Some(own));
-    // A member on an older timeline may have diverged, and a demoted site cannot repair it (P11).
+    // A member on an older timeline may have diverged, and its repair may fail (P11).
     let token = hold::awaited_token(s.cluster);
     let lacks_timeline =
         own.sql.as_ref().zip(token).is_some_and(|(sql, token)| sql.timeline < token.timeline);

@@ -231,6 +231,21 @@ fn primary_whose_end_is_not_recorded_is_awaited() {
     assert_eq!([900, 500].map(|at| expired(leaving(at), None).wait_s()), [Some(300), Some(0)]);
 }
 
+/// A member that was cut off has passed on the position of an earlier leader. Promise P2.
+#[test]
+fn position_of_earlier_leader_does_not_bound_the_loss() {
+    let wait_s = |epoch, on| {
+        let mut case = absent();
+        let switch = Switch { timeline: 2, at: Lsn(400) };
+        case.example.cluster.timelines.record(3, &[switch]);
+        let last_leader = LastLeader { epoch, on, at: Lsn(400), left: None };
+        case.seen.observe(&case.example.at(0), &Facts { last_leader, ..case.n2.clone() });
+        expired(case, None).wait_s()
+    };
+    assert_eq!(wait_s(3, 2), Some(300));
+    assert_eq!(wait_s(4, 3), Some(0), "this is the position of the last leader");
+}
+
 /// A suspended primary is killed when its daemon stops.
 #[test]
 fn killed_primary_is_awaited_only_in_asynchronous_mode() {
