@@ -8,6 +8,7 @@ use crate::model::link::FAIR;
 use crate::postgres::blocking;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
+use surus_pure::flow::node::State;
 use surus_pure::node::situation::OperatorRequests;
 
 /// The longest gap in ms between stream messages at which every poll sees a standby as streaming.
@@ -26,10 +27,20 @@ pub fn watch(world: &mut World) {
     let is_healthy = world.ctx.healed
         && is_checked
         && is_idle
+        && !awaits_retry(world)
         && (world.is_healthy() || second_site::follows(world));
     let catches_up = catches_up(world, is_healthy);
     let since = world.checks.calm.well_since.filter(|_| !catches_up).unwrap_or(now);
     world.checks.calm.well_since = is_healthy.then_some(since);
+}
+
+/// Returns true while a healthy standby waits to repeat a comparison that failed during a
+/// disturbance. That delay can be longer than the time in which a cluster settles.
+fn awaits_retry(world: &World) -> bool {
+    world.hosts.iter().filter_map(|host| host.daemon.as_ref()).any(|daemon| {
+        daemon.state() == Some(State::DivergenceUnknown)
+            && daemon.node_moved_at <= world.checks.calm.disturbed_at
+    })
 }
 
 /// Returns true while a streaming replica lacks WAL that the leader had when the cluster became

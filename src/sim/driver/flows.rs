@@ -277,6 +277,7 @@ impl FlowDriver<'_> {
             requests::clear_after_transition(&mut daemon.requests, from, to);
             if from != to {
                 daemon.pooler_facts.node_moved(to == State::SwitchingOver);
+                daemon.node_moved_at = self.ctx.now;
             }
             self.checks.calm.node_moved(daemon.core.dynamic(), to);
             recovery::upstream_is_forgotten(self.checks, self.host, (from, to));

@@ -198,6 +198,8 @@ pub struct Daemon {
     pub(crate) leader_heard_at: Millis,
     /// The real time in ms at which an operation last made progress, if one has.
     pub(crate) advanced_at: Option<Millis>,
+    /// The real time in ms at which the `node` flow last changed its state, or 0.
+    pub(crate) node_moved_at: Millis,
     /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
     /// only a released command.
     pub(crate) proposals: Vec<(u64, LogEntry)>,
@@ -267,6 +269,7 @@ impl Daemon {
             saver: Saver::default(),
             leader_heard_at: 0,
             advanced_at: None,
+            node_moved_at: 0,
             proposals: Vec::new(),
         }
     }
