@@ -66,6 +66,9 @@ struct Circumstances {
     upstream: Option<Source>,
     /// The last known timeline of a standby cluster's remote.
     remote_timeline: u32,
+    /// The last known timeline of another member that leads. It changes when a standby leader has
+    /// been repaired, which its replicas have to await.
+    leader_timeline: u32,
     /// True if the next attempt may end an outage (P10) or stop a second primary (P1).
     is_urgent: bool,
 }
@@ -78,6 +81,7 @@ impl Circumstances {
         let is_primary = local.in_recovery.map_or(last.running_as_primary, |it| !it);
         let may_write =
             local.armed.is_some() || local.postmaster_alive && is_primary && !local.foreign;
+        let leader_sql = leader.filter(|it| it.name != name).and_then(|it| it.sql.as_ref());
         let mut circumstances = Circumstances {
             reloads,
             config_version: situation.cluster.config_version,
@@ -87,6 +91,7 @@ impl Circumstances {
             epoch: None,
             upstream: None,
             remote_timeline: situation.standby.remote_timeline,
+            leader_timeline: leader_sql.map_or(0, |sql| sql.timeline),
             is_urgent: is_outage || may_write || commits_may_wait_for(name, cluster, dynamic),
         };
         if !is_outage {
@@ -142,6 +147,9 @@ impl RetrySchedule {
         let mut circumstances = Circumstances::of(situation, around, &self.inspection);
         if circumstances.remote_timeline == 0 {
             circumstances.remote_timeline = self.circumstances.remote_timeline;
+        }
+        if circumstances.leader_timeline == 0 {
+            circumstances.leader_timeline = self.circumstances.leader_timeline;
         }
         self.has_changed |= circumstances != self.circumstances;
         self.circumstances = circumstances;

@@ -123,8 +123,9 @@ fn delay_grows_until_lasting_service_or_new_progress() {
 
 #[test]
 fn change_ends_delay_without_reset() {
-    let changes: [fn(&mut Replica); 7] = [
+    let changes: [fn(&mut Replica); 8] = [
         |it| it.reloads += 1,
+        |it| it.leader.sql = Some(SqlFacts { timeline: 2, ..SqlFacts::default() }),
         |it| it.situation.cluster.config_version += 1,
         |it| it.situation.requests.restart = true,
         |it| it.cluster.failover = Some(FailoverRequest::default()),
