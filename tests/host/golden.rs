@@ -26,6 +26,7 @@ use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::config::ReplicaMethod;
 use surus_pure::config::value::method_options::restore_origin;
 use surus_pure::consensus::message::PeerMessage;
+use surus_pure::doctor::restored_config::ignored_configuration;
 use surus_pure::dump::recent::{Logs, Severity};
 use surus_pure::flow::any::resume;
 use surus_pure::patroni::bodies::cluster::Cluster;
@@ -37,8 +38,8 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 8] =
-    ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"];
+const RELEASES: [&str; 9] =
+    ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -90,9 +91,7 @@ impl StateDir {
 /// A different digest would split a cluster during its rolling upgrade.
 #[test]
 fn state_has_the_digest_that_its_release_reported() {
-    for release in
-        ["0.2.0", "0.1.0-then-0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"]
-    {
+    for release in RELEASES[1..].iter().chain(&["0.1.0-then-0.2.0"]) {
         let digests = read_json(&sample(release, "digests.json"));
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
@@ -214,6 +213,41 @@ fn fault_reports_of_0_9_0_keep_their_facts() {
         let name = path.split('/').nth(1).expect("the name of a fact");
         assert_eq!(read[name], sent["facts"][name], "{name}");
     }
+}
+
+#[test]
+fn fault_reports_of_0_10_0_keep_their_facts() {
+    let names = [
+        "reloads",
+        "saved_position",
+        "handover",
+        "promotion_hold",
+        "unlisted_primary_responds",
+        "awaits_leader",
+        "waiting_flow",
+        "commands",
+        "archived_histories",
+        "unreserved_timeline",
+    ];
+    let path = sample("0.10.0", "fault-reports.jsonl");
+    let text = fs::read_to_string(path).expect("the file exists");
+    assert_eq!(text.lines().count(), names.len());
+    for (line, name) in text.lines().zip(names) {
+        let Ok(PeerMessage::Facts(facts)) = check_peer_message(line.as_bytes(), 1) else {
+            panic!("not a valid report: {line}");
+        };
+        let sent: Value = line.parse().expect("valid JSON");
+        let read = json!(FactAdditions::of(&facts));
+        assert_eq!(read.get(name), Some(&sent["facts"][name]), "{name}");
+    }
+}
+
+#[test]
+fn ignored_configuration_of_0_10_0_is_compared() {
+    let path = sample("0.10.0", "markers/ignored-config.json");
+    let text = fs::read_to_string(path).expect("the file exists");
+    let finding = ignored_configuration("file", &text, &json!({})).expect("the settings differ");
+    assert!(finding.sentence.contains("archive_"), "{finding:?}");
 }
 
 /// Returns the body of `GET /why` for a saved state of 0.9.0, on `n2` as a healthy replica.
@@ -338,9 +372,13 @@ fn cutover_of_0_5_0_is_read_in_every_stage() {
 
 #[test]
 fn entries_that_raise_the_feature_level_are_read() {
-    for (release, level) in
-        [("0.6.0", "0.6.0"), ("0.7.0", "0.7.0"), ("0.8.0", "0.7.0"), ("0.9.0", "0.7.0")]
-    {
+    for (release, level) in [
+        ("0.6.0", "0.6.0"),
+        ("0.7.0", "0.7.0"),
+        ("0.8.0", "0.7.0"),
+        ("0.9.0", "0.7.0"),
+        ("0.10.0", "0.7.0"),
+    ] {
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();
             assert_eq!(state.feature_level(), level, "{release} {node}");

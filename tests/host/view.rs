@@ -42,14 +42,20 @@ fn column(rows: &Value, key: &str) -> Value {
 
 #[test]
 fn dumps_of_earlier_releases_open() {
-    for release in ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0"] {
+    for release in
+        ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"]
+    {
         let dir = unpack(release);
+        let replica_states = match release {
+            "0.10.0" => json!(["following", "replicating"]),
+            _ => json!(["following"]),
+        };
         for n1 in ["n1/running-dump.json", "n1/dump.json"] {
             let data = view(dir.path(), &["n2/dump.json", n1, "witness/dump.json"]);
             let members = &data["members"];
             assert_eq!(column(members, "role"), json!(["primary", "replica", "witness"]), "{n1}");
             assert_eq!(column(&members[0]["flows"], "state"), json!(["leading"]), "{n1}");
-            assert_eq!(column(&members[1]["flows"], "state"), json!(["following"]), "{n1}");
+            assert_eq!(column(&members[1]["flows"], "state"), replica_states, "{n1}");
             assert_eq!(members[1]["sync"], "sync");
             assert_eq!(data["why"]["last_change"]["new_primary"], "n1");
             assert_eq!(data["quorum"].is_null(), n1 == "n1/dump.json");

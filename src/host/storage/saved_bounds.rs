@@ -34,6 +34,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn promotion_hold_of_0_10_0_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let sample = crate::testing::golden("0.10.0/markers").join("held-wal-bounds.json");
+        let text = std::fs::read_to_string(sample).expect("the sample exists");
+        private_file::write(&dir.path().join(WAL_BOUNDS), &text).expect("the file is written");
+        assert!(read(dir.path()).expect("the sample is valid").promotion_hold.is_some());
+    }
+
+    #[test]
     fn file_of_0_10_0_is_read() {
         let dir = tempfile::tempdir().expect("a directory");
         assert_eq!(read(dir.path()), Ok(SavedBounds::default()));

@@ -351,6 +351,17 @@ mod tests {
     use super::*;
     use crate::postgres::testing::Process;
 
+    #[actix::test]
+    async fn status_file_of_0_10_0_shows_that_all_histories_are_archived() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let done = server.wal().status_path(&timelines::name(2), "done");
+        fs::create_dir_all(done.parent().expect("a directory")).expect("mkdir");
+        let sample = crate::testing::golden("0.10.0/markers").join("history.done");
+        fs::copy(sample, done).expect("the sample exists");
+        assert_eq!(server.has_archived_all_histories(2).await, Ok(true));
+    }
+
     #[test]
     fn archiver_is_not_confused_with_cluster_or_role() {
         for (title, expected) in [
