@@ -80,7 +80,7 @@ async fn start_as_step(context: &Rc<NodeContext>, start_as: StartAs) -> Result<R
 /// has accepted connections.
 pub(super) async fn until_it_gives_way(context: &NodeContext) -> Problem {
     let began = clock::now();
-    while context.pg_state() == PgState::Starting {
+    while matches!(context.pg_state(), PgState::Starting | PgState::Restarting) {
         let (phase, elapsed_ms) = (context.seen.borrow().phase(), clock::now() - began);
         if start_gives_way(phase, elapsed_ms, &context.dynamic(), context.view().another_can_lead) {
             return problem!(

@@ -50,6 +50,13 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
     if let Err(problem) = promotion.check(timeouts.standstill_ms, host.local(ctx)) {
         return Progress::Failed(problem);
     }
+    let recovery = ctx.long_step(host.at).filter(|step| step.kind == Kind::Recovery);
+    let is_restarting = work.promotes_again;
+    if is_restarting
+        && recovery.is_some_and(|it| start_stop::gives_way(host, ctx.now - it.began_at))
+    {
+        return Progress::failed("PostgreSQL has not started within primary_start_timeout");
+    }
     if is_first_poll {
         if fails || is_refused(ctx) {
             return Progress::failed("pg_ctl promote failed");

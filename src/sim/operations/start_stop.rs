@@ -120,7 +120,7 @@ pub(super) fn measure<'a>(
     recovery
 }
 
-fn gives_way(host: &Host, elapsed_ms: u64) -> bool {
+pub(super) fn gives_way(host: &Host, elapsed_ms: u64) -> bool {
     let phase = host.state().map(status::phase).unwrap_or_default();
     host.daemon.as_ref().is_some_and(|Daemon { core, .. }| {
         start_gives_way(phase, elapsed_ms, core.dynamic(), core.another_can_lead())

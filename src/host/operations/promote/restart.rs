@@ -7,7 +7,7 @@ use crate::node::standby::restore_command::RECOVERY_MAX;
 use crate::node::standby::{foreign_history, restore_command};
 use crate::node::{NodeContext, config_files};
 use crate::operations::guard;
-use crate::operations::start_stop::ensure_same_cluster;
+use crate::operations::start_stop::{ensure_same_cluster, until_it_gives_way};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::postmaster::start::Ready;
@@ -68,7 +68,10 @@ async fn restart(context: &Rc<NodeContext>, role: RestartAs) -> Result<(), Probl
     };
     // Check again, because the shutdown took time and the new server is about to accept writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
-    server.start(&files, RECOVERY_MAX, ready).await?;
+    tokio::select! {
+        started = Box::pin(server.start(&files, RECOVERY_MAX, ready)) => { started?; }
+        problem = until_it_gives_way(context), if role != RestartAs::Primary => return Err(problem),
+    }
     context.seen.borrow_mut().server.postmaster_alive = true;
     context.wake.postmaster.notify_one();
     Ok(())
