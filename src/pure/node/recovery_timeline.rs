@@ -72,12 +72,6 @@ impl Known {
         (!has_left_remote).then_some(Known { timeline, is_confirmed: false, timelines })
     }
 
-    /// Returns true if a standby with this `fixed` target cannot reach the current timeline. A
-    /// replica build then stops waiting for the stream, so that the server can be restarted.
-    pub fn is_beyond(&self, fixed: u32) -> bool {
-        self.is_confirmed && self.timeline > fixed
-    }
-
     /// Returns the target of a standby whose control file has timeline `own`. `found` holds the
     /// history of `own`, if there is one, and the consecutive histories after it.
     pub fn target(&self, own: u32, found: &[History]) -> Target {
@@ -100,6 +94,12 @@ impl Known {
         };
         Target { timeline, foreign: found.iter().filter(is_foreign).cloned().collect() }
     }
+}
+
+/// Returns true if a standby with this `fixed` target cannot reach the current timeline. A replica
+/// build then stops waiting for the stream, so that the server can be restarted.
+pub fn is_outdated(fixed: u32, known: &Known) -> bool {
+    known.is_confirmed && known.timeline > fixed
 }
 
 /// Returns the timelines of other servers that a recovery has found in the archive, given the

@@ -19,7 +19,9 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::foreign_history;
-use surus_pure::node::recovery_timeline::{Known, Target, foreign_before, last_reachable};
+use surus_pure::node::recovery_timeline::{
+    Known, Target, foreign_before, is_outdated, last_reachable,
+};
 use surus_pure::node::repair::Symptom;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -84,7 +86,7 @@ pub(crate) async fn until_target_is_outdated(context: &NodeContext, server: &Ser
             Err(problem) => tracing::debug!(%problem, "could not read the target timeline"),
         }
     };
-    while !known(context, 0).is_some_and(|known| known.is_beyond(fixed)) {
+    while !known(context, 0).is_some_and(|known| is_outdated(fixed, &known)) {
         tokio::time::sleep(BUILD_INTERVAL).await;
     }
 }

@@ -4,7 +4,7 @@ use crate::engine::context::Context;
 use crate::model::host::Host;
 use crate::postgres::archive_recovery::{has_command, readable};
 use crate::postgres::data_directory::Cluster;
-use surus_pure::node::recovery_timeline::{History, Known, Target};
+use surus_pure::node::recovery_timeline::{History, Known, Target, is_outdated};
 use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// Returns the target of the host's standby, or `None` if the cluster cannot distinguish its own
@@ -22,7 +22,7 @@ pub(crate) fn confirmed_target(host: &Host, ctx: &Context) -> Option<Target> {
 /// Returns true if the cluster is on a later timeline than the fixed target of the host's standby.
 pub(crate) fn has_outdated_target(host: &Host, ctx: &Context) -> bool {
     let fixed = host.postgres.server.as_ref().and_then(|server| server.recovery.target_timeline);
-    fixed.is_some_and(|fixed| known(host, ctx).is_some_and(|known| known.is_beyond(fixed)))
+    fixed.is_some_and(|fixed| known(host, ctx).is_some_and(|known| is_outdated(fixed, &known)))
 }
 
 fn known(host: &Host, ctx: &Context) -> Option<Known> {
