@@ -236,7 +236,9 @@ pub fn hand_over(world: &mut World) {
         let config = daemon.core.cluster().config.as_ref();
         config.is_none_or(|config| config["standby_cluster"].is_object())
     });
-    if follows {
+    // Each request before the cluster exists would add a rejected entry to the Raft log.
+    let exists = world.checks.state.as_ref().is_some_and(|it| it.system_identifier().is_some());
+    if follows && exists {
         world.ctx.log(NO_NODE, "the story has ended, so the operator promotes the standby cluster");
         remove_section(world);
     }
