@@ -114,8 +114,8 @@ impl NodeContext {
         self.config().tags.nofailover()
     }
 
-    /// Returns the facts on which this node bases its own decisions. They are current, and include
-    /// the parts that only the consensus tracks.
+    /// Returns this node's current facts for local decisions. Unlike [`Self::facts`], the result
+    /// includes the promotion hold and the commit waits, which only the consensus tracks.
     pub(crate) fn own_facts(&self) -> Facts {
         let (mut own, view) = (self.facts(0), self.view());
         let Some(published) = view.facts.get(&self.id).map(|report| &*report.facts) else {
