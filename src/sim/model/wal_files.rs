@@ -29,7 +29,7 @@ struct Written {
 }
 
 /// The timeline history files that a WAL receiver or pg_rewind has stored in pg_wal.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Fetched {
     /// The ID of the copy that has the files.
     pub copy: u64,
@@ -42,6 +42,8 @@ pub(crate) struct WalFiles {
     pub pending: VecDeque<Pending>,
     written: Option<Written>,
     pub fetched: Option<Fetched>,
+    /// The source of the last rewind. pg_rewind has also copied the segments of its timelines.
+    pub rewound: Option<Fetched>,
     /// The archive that the restore_command in the configuration files reads, if there is one.
     pub restores_from: Option<Site>,
 }

@@ -22,7 +22,7 @@ use crate::model::host::Host;
 use crate::plan::long_steps::Kind;
 use crate::postgres::archiver;
 use crate::postgres::data_directory::{Cluster, Data};
-use crate::postgres::wal::{RECORD_BYTES, lsn_of};
+use crate::postgres::wal::{RECORD_BYTES, length_at};
 use files::arrange;
 
 fn runs_isolated(host: &Host) -> bool {
@@ -124,7 +124,7 @@ fn bootstrap(
 
 /// Returns the cluster as it was at the target LSN. A member's WAL serves as the archive.
 fn backup(world: &World, part: &Assignment, job: &Restore) -> Option<Cluster> {
-    let length = (job.target.value.parse::<Lsn>().ok()?.since(lsn_of(0)) / RECORD_BYTES) as usize;
+    let length = length_at(job.target.value.parse::<Lsn>().ok()?);
     let copies = world.hosts.iter().filter_map(|host| host.postgres.cluster());
     let mut copies = copies.filter(|it| it.system_identifier.to_string() == part.system_identifier);
     let source = copies.find(|it| it.wal.timeline() == job.timeline && it.wal.len() >= length)?;

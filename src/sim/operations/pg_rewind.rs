@@ -99,8 +99,10 @@ fn attempt(
     (ours.standby, ours.unripe, ours.copy) = (true, true, copy);
     // pg_rewind removes all slots.
     ours.slots = Slots::none(ours.wal.len());
-    // It also copies the source's pg_wal, which contains the history files.
-    world.hosts[at].wal_files.fetched = Some(Fetched { copy, upstream: source.lineage() });
+    // It also copies the source's pg_wal, which contains the history files and the segments.
+    let files = &mut world.hosts[at].wal_files;
+    files.fetched = Some(Fetched { copy, upstream: source.lineage() });
+    files.rewound.clone_from(&files.fetched);
     Ok(Done(Report::Done))
 }
 

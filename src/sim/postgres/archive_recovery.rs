@@ -1,12 +1,13 @@
 //! Simulates a standby's restore_command, and the target timeline that limits its recovery.
 use super::Server;
 use super::recovery::Blocker;
-use super::wal::Record;
+use super::wal::{Record, Wal, length_at};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::archive::Archive;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
+use surus_pure::postgres::wal::timeline_history::Lineage;
 
 /// PostgreSQL's default of wal_retrieve_retry_interval, in ms.
 const DEFAULT_RETRY_INTERVAL_MS: Millis = 5_000;
@@ -55,9 +56,21 @@ pub(crate) fn restore(host: &mut Host, ctx: &Context) {
         return;
     }
     let target = if archive.is_reachable(wal, wanted) { wanted } else { wal.timeline() };
+    let length_before = wal.len();
     archive.replay(wal, target);
+    if let Some(source) = host.wal_files.rewound.as_ref().filter(|it| it.copy == cluster.copy) {
+        wal.truncate(length_on(wal, &source.upstream).max(length_before));
+    }
     let replayed = wal.len();
     host.postgres.server.iter_mut().for_each(|server| server.replayed = replayed);
+}
+
+/// Returns the number of records in `wal` before it passes a switch point of the `source` of a
+/// rewind. From there on, PostgreSQL prefers the source's segment in pg_wal to an archived segment
+/// of an older timeline (xlogrecovery.c: XLogFileReadAnyTLI).
+fn length_on(wal: &Wal, source: &Lineage) -> usize {
+    let switch = source.history.iter().find(|switch| switch.timeline == wal.timeline());
+    switch.map_or(wal.len(), |switch| length_at(switch.at).min(wal.len()))
 }
 
 /// Returns the first timeline from `lowest` on that has no history file in the host's archive. A

@@ -9,7 +9,7 @@
 //! such a loss.
 use std::collections::BTreeMap;
 
-use super::wal::{RECORD_BYTES, lsn_of};
+use super::wal::{length_at, lsn_of};
 use surus_pure::cluster::facts::sql;
 use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
@@ -38,7 +38,7 @@ pub struct LogicalSlot {
 impl LogicalSlot {
     /// Advances a slot copy to this LSN.
     pub fn advance(&mut self, to: Lsn) {
-        self.confirmed = (to.since(lsn_of(0)) / RECORD_BYTES) as usize;
+        self.confirmed = length_at(to);
     }
 
     /// Returns the oldest transaction whose deleted catalog rows the slot needs. IDs start at 3.

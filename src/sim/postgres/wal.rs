@@ -127,3 +127,8 @@ impl Wal {
 pub fn lsn_of(length: usize) -> Lsn {
     Lsn(0x100_0000 + length as u64 * RECORD_BYTES)
 }
+
+/// Returns the number of records before `lsn`.
+pub(crate) fn length_at(lsn: Lsn) -> usize {
+    (lsn.since(lsn_of(0)) / RECORD_BYTES) as usize
+}
