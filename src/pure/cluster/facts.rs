@@ -355,6 +355,12 @@ impl Facts {
         };
         self.state == PgState::Running && primary
     }
+
+    /// Returns true if the server is in recovery or accepts no connections. A login or a query that
+    /// fails is no evidence of that.
+    pub(crate) fn rejects_writes(&self) -> bool {
+        self.sql.as_ref().map_or(self.sql_failure.is_none(), |sql| sql.in_recovery)
+    }
 }
 
 /// The result of one poll of a standby cluster's remote server.

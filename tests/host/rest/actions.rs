@@ -95,6 +95,20 @@ fn rejections_use_patroni_messages() {
 }
 
 #[test]
+fn failover_accepts_lagging_candidate_only_while_leader_rejects_writes() {
+    let failover = json!({"candidate": "pg1"});
+    let mut node = situation("lagging");
+    assert_eq!(rejection(&node, Action::Failover, failover.clone()).0, 412);
+    let leader = &mut node.view.facts.get_mut(&1).expect("the leader has reported").facts;
+    let sql = leader.sql.take().expect("SQL facts");
+    let status = &mut node.view.cluster.status;
+    (status.timeline, status.optime) = (sql.timeline, sql.flush_lsn);
+    assert!(submit(&node, Action::Failover, failover).is_ok());
+    let switchover = json!({"leader": "pg0", "candidate": "pg1"});
+    assert_eq!(rejection(&node, Action::Switchover, switchover).0, 412);
+}
+
+#[test]
 fn accepted_body_becomes_failover_request() {
     let switch = submit(&leader(), Action::Switchover, json!({"leader": "pg0", "member": "pg1"}));
     let request = FailoverRequest {

@@ -83,6 +83,14 @@ impl<'a> Election<'a> {
         }
     }
 
+    /// Returns the election for a leader that reports `facts`. A failover does not wait for a leader
+    /// that accepts no writes (P10), so its candidate is evaluated as if there were no leader.
+    pub(crate) fn with_leader(self, facts: Option<&Facts>) -> Election<'a> {
+        let is_failover = self.forced && self.wanted.is_some() && !self.is_standby_cluster();
+        let ends_wait = is_failover && facts.is_some_and(Facts::rejects_writes);
+        Election { leader_runs: self.leader_runs && !ends_wait, ..self }
+    }
+
     pub(crate) fn wants(&self, member: &Member) -> bool {
         self.wanted == Some(member.name.as_str())
     }

@@ -289,7 +289,8 @@ fn successor(
         .collect();
     let last = s.fresh(s.own).map(|own| own.as_leader(0)).unwrap_or_default();
     let timelines = last.timelines(s.cluster);
-    let election = Election::of_request((s.cluster, s.dynamic), (&last, &timelines), request);
+    let election = Election::of_request((s.cluster, s.dynamic), (&last, &timelines), request)
+        .with_leader(s.fresh(s.own));
     let is_connected = |c: &&Candidate| c.id != s.own && !s.disconnected.contains(&c.id);
     let others = all.iter().filter(is_connected);
     furthest(&election, &all, others.filter(|candidate| wanted(candidate))).map(str::to_owned)

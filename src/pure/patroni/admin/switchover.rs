@@ -341,7 +341,8 @@ pub fn verdicts<'a>(
     let leader = cluster.lease.as_ref().and_then(|lease| report(&lease.holder));
     let last = leader.map(|facts| facts.as_leader(0)).unwrap_or_default();
     let timelines = last.timelines(cluster);
-    let election = Election::of_request((cluster, snapshot.dynamic), (&last, &timelines), request);
+    let election = Election::of_request((cluster, snapshot.dynamic), (&last, &timelines), request)
+        .with_leader(leader.filter(|facts| snapshot.is_connected(facts.raft_id)));
     let others = other_members(snapshot);
     let evaluated = all.iter().filter(|one| others.contains(&one.member.name.as_str()));
     let verdict = |candidate: &Candidate<'a>| match snapshot.is_connected(candidate.id) {
