@@ -36,6 +36,7 @@ mod slow_start;
 mod sync;
 #[path = "../common/template.rs"]
 mod template;
+mod timeline_switch;
 mod validate;
 
 use std::time::Duration;

@@ -2,7 +2,7 @@
 pub mod archive_route;
 pub mod archived;
 pub mod continuity;
-pub mod empty_segment;
+pub mod first_segment;
 pub mod history_offers;
 pub mod local;
 pub mod lsn;

@@ -1,5 +1,4 @@
 //! Starts the postmaster directly and in a new session, so that it outlives the daemon.
-mod empty_segments;
 mod oom_score;
 mod reserved_slot;
 mod stale_state;
@@ -183,9 +182,7 @@ impl Server {
             tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
                  server");
         }
-        if let Err(problem) = self.wal().remove_empty_first_segments() {
-            tracing::warn!("could not check pg_wal for empty segments: {problem}");
-        }
+        self.wal().complete_first_segments();
         // A restore has a fixed target timeline, and needs the placeholders at the end of recovery.
         let is_restore = self.data().is_unaccepted_restore()? && is_isolated(files);
         let skipped = if is_restore { Vec::new() } else { self.remove_skipped()? };

@@ -47,6 +47,7 @@ impl Server {
             let server = self.clone();
             let pid = postmaster.pid;
             let request = move || {
+                server.wal().complete_first_segments();
                 server.held.record_promotion(pid)?;
                 server.files().signal(&server.data_dir.join("promote"))
             };

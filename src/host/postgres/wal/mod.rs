@@ -5,6 +5,7 @@ pub(crate) mod archive_status;
 pub(crate) mod archiver;
 pub(crate) mod end_of_wal;
 pub(crate) mod fetch_history;
+mod first_segment;
 mod own_timeline;
 mod position;
 pub mod prune;

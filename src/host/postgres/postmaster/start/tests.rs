@@ -105,29 +105,6 @@ fn start_removes_placeholder_history_files() {
     assert!(!placeholder.exists());
 }
 
-/// PostgreSQL would prefer the empty file to the segment of timeline 1 and fail to start.
-#[test]
-fn empty_first_segment_of_timeline_is_removed_from_standby() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::example(dir.path());
-    let segments = [(1, 4, 0), (2, 4, 0), (3, 4, 1), (3, 5, 0)].map(|(timeline, number, byte)| {
-        let path = server.data_dir.join(format!("pg_wal/{timeline:08X}{number:016X}"));
-        fs::write(&path, [byte; 64]).expect("written");
-        path
-    });
-    let kept = || {
-        server.wal().remove_empty_first_segments().expect("pg_wal is readable");
-        segments.each_ref().map(|path| path.exists())
-    };
-    assert_eq!(kept(), [true; 4]);
-    fs::write(server.data_dir.join("standby.signal"), "").expect("written");
-    let history = server.data_dir.join("pg_wal/00000002.history");
-    fs::write(&history, "1\t0/100\tpromoted\n").expect("written");
-    assert_eq!(kept(), [true; 4], "the timeline begins at a segment boundary");
-    fs::write(&history, "1\t0/108\tpromoted\n").expect("written");
-    assert_eq!(kept(), [true, false, true, true]);
-}
-
 /// PostgreSQL archives no WAL before such a file, which its archive library has already rejected.
 #[test]
 fn start_withdraws_stale_archive_requests() {
