@@ -84,6 +84,13 @@ impl Window {
         }
     }
 
+    /// Returns the number of changes to the synchronous set, which have their own limit. Each needs
+    /// an entry at once, because a standby whose stream is interrupted must not remain eligible.
+    fn sync_steps(&self) -> u64 {
+        let steps = self.operations.iter().filter(|(step, _)| step.state == "adjusting_sync");
+        steps.map(|(_, count)| count).sum()
+    }
+
     fn excessive_rate(&self, world: &World, totals: &Totals) -> Option<String> {
         for (step, count) in &self.operations {
             let (name, limit) = (&world.hosts[step.node].name, self.operations_max(step));
@@ -105,7 +112,7 @@ impl Window {
         // During an outage, every member with a server tries to lead.
         let servers = world.hosts.iter().filter(|host| !host.member.witness).count() as u64;
         let candidates = if self.has_outage { servers } else { 1 };
-        let limit = ENTRIES_PER_ATTEMPT * candidates * self.attempts_max();
+        let limit = ENTRIES_PER_ATTEMPT * candidates * self.attempts_max() + self.sync_steps();
         (count > limit).then(|| format!("the Raft log got {count} entries (limit {limit})"))
     }
 
