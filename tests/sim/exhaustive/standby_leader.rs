@@ -184,13 +184,10 @@ fn cluster_recovers_from_any_event_in_every_state() {
         apply_incident(&mut world, holder, then);
         run_until_recovered(world, HEAL_MS + 3_000).map_err(|why| format!("armed, {then:?}: {why}"))
     }));
-    // No member is promoted while the remote site is ahead. If the Raft log rejects a command, a
+    // No member is promoted while the remote site is ahead. If the Raft log rejects a release, a
     // newer lease has made it obsolete, and the flow learns of that lease first.
-    let never = [
-        "behind_remote → leaving_standby (situation_changed)",
-        "leaving_standby → backing_off (error)",
-        "yielding → judging (error)",
-    ];
+    let never =
+        ["behind_remote → leaving_standby (situation_changed)", "yielding → judging (error)"];
     let missing = uncovered(StandbyLeader::ID, &walked);
     assert!(!runs_all_cases() || missing == never, "{missing:?}");
 }
