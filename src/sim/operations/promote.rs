@@ -51,10 +51,8 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         return Progress::Failed(problem);
     }
     let recovery = ctx.long_step(host.at).filter(|step| step.kind == Kind::Recovery);
-    let is_restarting = work.promotes_again;
-    if is_restarting
-        && recovery.is_some_and(|it| start_stop::gives_way(host, ctx.now - it.began_at))
-    {
+    let awaited_ms = recovery.map(|step| ctx.now - step.began_at.max(work.requested_at));
+    if awaited_ms.is_some_and(|ms| start_stop::gives_way(host, ms)) {
         return Progress::failed("PostgreSQL has not started within primary_start_timeout");
     }
     if is_first_poll {
