@@ -147,10 +147,13 @@ fn is_requested(host: &Host, step: &Running, watch: &Watch) -> bool {
 /// Returns the limit in ms that the operator has set for the step's total duration.
 pub(crate) fn operator_limit_ms(world: &World, step: &Running) -> Option<Millis> {
     let host = &world.hosts[step.node];
-    let core = &host.daemon.as_ref()?.core;
+    let daemon = host.daemon.as_ref()?;
+    let core = &daemon.core;
     let Dynamic { primary_start_timeout_ms, primary_stop_timeout_ms, synchronous_mode, .. } =
         *core.dynamic();
     match (step.kind, core.cluster().cutover().map(|record| &record.job)) {
+        // The recovery of a standby leader's new copy is part of its build, which has no such limit.
+        (Kind::Recovery, _) if daemon.is_building() => None,
         (Kind::Recovery, _) if world.holder() == Some(step.node) => Some(primary_start_timeout_ms),
         (Kind::Shutdown, _) if host.postgres.runs_as_primary() => Some(primary_stop_timeout_ms)
             .filter(|ms| *ms > 0 && synchronous_mode != SynchronousMode::Off),
