@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use surus::host::os::procfs::start_ticks;
 
 /// Returns every process that has `dir` in its working directory, arguments or environment. A
 /// trailing slash distinguishes `n1` from `n10`.
@@ -68,13 +69,17 @@ pub fn freeze(dirs: &[&Path], time: Duration) {
 }
 
 /// Kills the processes that belong to `dir` until none is left.
+///
+/// The oldest process is killed first, because a postmaster that outlives a backend begins a crash
+/// recovery. PIDs wrap around, so they do not give this order.
 pub fn kill_all(dir: &Path) {
     let started = Instant::now();
     loop {
-        let found = of(dir);
+        let mut found = of(dir);
         if found.is_empty() || started.elapsed() > Duration::from_secs(60) {
             return;
         }
+        found.sort_by_cached_key(|pid| start_ticks(*pid).ok());
         found.into_iter().for_each(|pid| signal(pid, Signal::KILL));
         std::thread::sleep(Duration::from_millis(10));
     }

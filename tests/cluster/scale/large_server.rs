@@ -148,8 +148,8 @@ fn faults(observed: &[Observed], step: &str, unclean_starts_max: usize) -> Vec<S
     if !observed.iter().flat_map(|it| &it.long_steps).any(|it| it == step) {
         faults.push(format!("no member showed a long {step}"));
     }
-    let total: usize = observed.iter().map(|it| it.unclean_starts).sum();
-    if total > unclean_starts_max || observed.iter().any(|it| it.unclean_starts > 1) {
+    let total: usize = observed.iter().map(|it| it.unclean_starts.len()).sum();
+    if total > unclean_starts_max || observed.iter().any(|it| it.unclean_starts.len() > 1) {
         faults.push(format!("Surus caused a crash recovery in an event with a long {step}"));
     }
     for Observed { long_steps, .. } in observed {

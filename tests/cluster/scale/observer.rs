@@ -18,8 +18,8 @@ const LONG_S: u64 = 10;
 pub struct Observed {
     /// The name of each run of a step that the REST API showed for [`LONG_S`] or longer.
     pub long_steps: Vec<String>,
-    /// The number of times that PostgreSQL started on data that was not shut down cleanly.
-    pub unclean_starts: usize,
+    /// PostgreSQL's log line for each start on data that was not shut down cleanly.
+    pub unclean_starts: Vec<String>,
     /// The daemon's log lines above the level INFO.
     pub warnings: Vec<String>,
 }
@@ -66,7 +66,7 @@ impl Observer {
         };
         let observed = self.nodes.into_iter().map(|(steps, daemon_log, server_log)| Observed {
             long_steps: steps.join().expect("the thread does not panic"),
-            unclean_starts: server_log.lines_where(is_unclean).len(),
+            unclean_starts: server_log.lines_where(is_unclean),
             warnings: daemon_log.lines_where(|line| !line.contains(" INFO: ")),
         });
         observed.collect()
