@@ -70,11 +70,15 @@ const REPLACES: [(&str, &[&str]); 23] = [
 /// Returns the findings in the order in which an operator should read them.
 pub fn arrange(all: &[Finding]) -> Vec<Finding> {
     let mut found: Vec<Finding> = all.iter().filter_map(|one| in_context(one, all)).collect();
+    let commits_are_blocked =
+        all.iter().any(|it| it.id == "no_synchronous" && it.severity == Severity::Critical);
     let rank = |one: &Finding| {
         let is_cause = PREVENT_CHECKS.iter().chain(&OUT_OF_SERVICE).any(|id| *id == one.id);
         let place = CAUSES.iter().position(|id| *id == one.id).unwrap_or(CAUSES.len());
+        // A present outage is more urgent than a failover that would not be possible.
+        let can_wait = commits_are_blocked && one.id == "no_successor";
         // The commits that a failover lost must be saved before the old primary is started.
-        (one.severity, place, one.id != "failover", !is_cause)
+        (one.severity, place, one.id != "failover", !is_cause, can_wait)
     };
     found.sort_by(|a, b| (rank(a), a).cmp(&(rank(b), b)));
     join_unchecked(found)
@@ -111,7 +115,7 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
         _ if is_replaced => None,
         "unchecked" if has_any(&PREVENT_CHECKS) => None,
         // This finding precedes that of the failover, and may advise starting the old primary.
-        "no_successor" | "voters"
+        "no_successor" | "no_synchronous" | "voters"
             if finding.severity == Severity::Critical
                 && all.iter().any(|it| it.id == "failover") =>
         {
@@ -154,13 +158,23 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::warning;
+    use crate::doctor::{critical, warning};
 
     #[test]
     fn first_remedy_after_failover_warns_of_lost_commits() {
-        let urgent = Finding::new(Severity::Critical, "voters", "text".into(), "start a");
-        let found = arrange(&[warning("failover", "text", "remedy"), urgent]);
-        assert!(found[0].remedy.contains("discards any commits"), "{found:?}");
+        for id in ["no_successor", "no_synchronous", "voters"] {
+            let found =
+                arrange(&[warning("failover", "text", "remedy"), critical(id, "text", "start a")]);
+            assert!(found[0].remedy.contains("discards any commits"), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn blocked_commits_precede_missing_successor() {
+        let [quorum, successor, blocked] = ["no_quorum", "no_successor", "no_synchronous"]
+            .map(|id| critical(id, "text", "remedy"));
+        let all = [successor.clone(), blocked.clone(), quorum.clone()];
+        assert_eq!(arrange(&all), [quorum, blocked, successor]);
     }
 
     /// The list of pending settings dates from the last running server, and a restart cannot help.
