@@ -13,6 +13,7 @@ mod disk_space;
 mod isolated;
 mod local_files;
 mod pg_upgrade;
+mod placeholder;
 mod progress;
 pub(crate) mod replica;
 mod settings;
@@ -67,9 +68,7 @@ impl NewCluster {
         let mut new = Server { bin_dir, config_dir: None, conf_name, held, ..old.clone() };
         let found = new.major().await?;
         if found != major {
-            let dir = new.bin_dir.display().to_string();
-            let wanted = dir.replace(&found.to_string(), "{major}");
-            let wanted = if wanted == dir { "/path/{major}/bin".into() } else { wanted };
+            let wanted = placeholder::suggest_bin_dir(&new.bin_dir.to_string_lossy(), found);
             return Err(problem!(
                 "postgresql.bin_dir names only version {found}; change that line to \
                  `bin_dir: {wanted}`, and run `surus ctl reload`"
