@@ -122,7 +122,7 @@ check_file_system() {
     if [ "$1" = btrfs ]; then
         package=btrfs-progs
         # The reserve has no effect on a copy-on-write file system.
-        excluded='test(#admin::doctor::full_raft_disk_*)'
+        excluded='test(#admin::doctor::full_raft_disk_*) or test(#admin::doctor::full_disk_of_witness_*)'
         wants btrfs-shutdown || excluded+=' or test(/power_/)'
     fi
     install_programs
