@@ -1,10 +1,10 @@
 //! Suggests a `bin_dir` that works for both versions of an upgrade.
 
-/// Returns the directory `dir` of version `major`, with the placeholder instead of the version.
+/// Replaces the version `major` in the path `dir` with the placeholder `{major}`.
 ///
-/// The placeholder replaces the last number that equals `major`. An earlier one may belong to the
-/// name of a host or a user. A number with a minor version, such as `15.4`, does not count. The
-/// result is an example if `dir` has no such number.
+/// Only the last number that equals `major` is replaced, because an earlier one may be part of a
+/// host name or a user name. A number with a minor version, such as `15.4`, is never replaced.
+/// Returns an example path if there is no number to replace.
 pub(super) fn suggest_bin_dir(dir: &str, major: u32) -> String {
     let version = major.to_string();
     let continues_number = |character: char| character.is_ascii_digit() || character == '.';
