@@ -4,19 +4,17 @@
 //!
 //! # Stability
 //!
-//! [`statechart`] is the stable library API and follows semantic versioning. It loads, validates,
-//! steps and draws statecharts, and is also available as the crate `surus-statechart`.
+//! [`statechart`] is the library API and follows semantic versioning. It loads, validates, steps
+//! and draws statecharts, and is also available as the crate `surus-statechart`.
 //!
-//! All other modules are internal. Paths that were public in a release keep compiling, and no new
-//! ones are exported; `src/compat/paths.tsv` lists the paths that have moved.
+//! The hidden modules and the other crates are internal, and may change in any release.
 #[doc(hidden)]
 pub mod cli;
-mod compat;
+#[doc(hidden)]
 pub mod ctl;
+#[doc(hidden)]
 pub mod demo;
+#[doc(hidden)]
 pub mod tools;
 
-#[cfg(feature = "sim")]
-pub use compat::sim;
-pub use compat::{host, pure};
 pub use surus_statechart as statechart;

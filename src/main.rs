@@ -3,9 +3,9 @@ use std::path::Path;
 
 use clap::Parser;
 use surus::cli;
-use surus::host::daemon::{panics, pid1, run, signals};
-use surus::host::guard;
 use surus::tools::{patroni, wale};
+use surus_host::daemon::{panics, pid1, run, signals};
+use surus_host::guard;
 use surus_host::node::health::disk_probe::writer as disk_probe;
 use surus_host::postgres::delta;
 use surus_pure::postgres::delta::protocol;
@@ -19,7 +19,7 @@ compile_error!(
 fn main() {
     panics::install_hook(|| {
         #[cfg(feature = "sim")]
-        surus::sim::cli::print_panic_repro_command();
+        surus_sim::cli::print_panic_repro_command();
     });
     signals::reset_sigchld();
     let called_as = std::env::args_os().next().unwrap_or_default();

@@ -4,7 +4,7 @@
 # Runs the lints that compile no Rust code.
 lint_without_build() {
     local node_modules=$target/lint-js/node_modules
-    local python=(scripts/{check-test-filters,mutations,record-api} packaging/licenses.py tests/package)
+    local python=(scripts/{check-test-filters,mutations} packaging/licenses.py tests/package)
     local mypy=("$target/lint/bin/mypy" --strict --scripts-are-modules --cache-dir "$target/lint/cache")
     check cargo fmt --all --check
     echo "Installing the missing programs of scripts/install-test-programs, which include Chromium, Barman and npm."

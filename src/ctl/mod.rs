@@ -166,6 +166,3 @@ fn perform(arguments: &Arguments) -> Outcome {
         Task::Resume(task) => command::pause::resume(&client, task),
     }
 }
-
-// Released paths of the modules that have moved.
-pub use crate::compat::current::ctl::*;

@@ -230,9 +230,6 @@ fn exit_message(dir_argument: &str) -> String {
     format!("Stopped. Run `{} demo{dir_argument}` to resume this cluster.", plan::program())
 }
 
-// Released paths of the modules that have moved.
-pub use crate::compat::current::demo::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

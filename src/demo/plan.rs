@@ -230,9 +230,6 @@ impl Passwords {
     }
 }
 
-// Released names of the items that were renamed.
-pub use crate::compat::current::demo::plan::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

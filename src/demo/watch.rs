@@ -147,9 +147,6 @@ fn members(body: Cluster) -> Vec<Member> {
     body.members.into_iter().map(member).collect()
 }
 
-// Released names of the items that were renamed.
-pub use crate::compat::current::demo::watch::*;
-
 #[cfg(test)]
 mod tests {
     use super::*;

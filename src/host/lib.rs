@@ -25,11 +25,3 @@ pub mod storage;
 #[cfg(test)]
 mod testing;
 pub mod tls;
-
-#[path = "../compat/host_methods.rs"]
-mod compat;
-#[doc(hidden)]
-#[path = "../compat/host_functions.rs"]
-pub mod compat_functions;
-#[path = "../compat/server_methods.rs"]
-mod compat_server;

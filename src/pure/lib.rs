@@ -33,8 +33,3 @@ pub mod web_view;
 pub mod why;
 
 pub use surus_statechart as chart;
-
-#[path = "../compat/pure_methods.rs"]
-mod compat;
-#[path = "../compat/command_serde.rs"]
-mod compat_command;

@@ -28,6 +28,3 @@ pub mod runner;
 #[cfg(test)]
 mod testing;
 pub mod what_if;
-
-#[path = "../compat/sim_methods.rs"]
-mod compat;

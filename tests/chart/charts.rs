@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use surus::ctl::command::chart::walk;
-use surus::pure::chart::{Chart, Edge, Trigger};
-use surus::pure::flow::BUILT_IN;
-use surus::pure::flow::any::cause_description;
+use surus_pure::chart::{Chart, Edge, Trigger};
+use surus_pure::flow::BUILT_IN;
+use surus_pure::flow::any::cause_description;
 
 /// Returns a valid chart that each validation test breaks in one place.
 fn valid_chart() -> Value {

@@ -7,8 +7,8 @@ use std::process::Command;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use serde_json::{Map, Value, json};
-use surus::pure::chart::{Chart, draw};
-use surus::pure::flow::BUILT_IN;
+use surus_pure::chart::{Chart, draw};
+use surus_pure::flow::BUILT_IN;
 
 fn built_in() -> impl Iterator<Item = Chart> {
     BUILT_IN.iter().map(|(_, json)| Chart::parse(json).expect("build.rs checked the chart"))

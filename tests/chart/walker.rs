@@ -5,8 +5,8 @@
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use serde_json::{Value, json};
-use surus::pure::chart::step::{self, Crossing, Interpreter};
-use surus::pure::chart::{Chart, Trigger};
+use surus_pure::chart::step::{self, Crossing, Interpreter};
+use surus_pure::chart::{Chart, Trigger};
 
 /// An interpreter that evaluates guards from a bit mask and records the actions in order.
 #[derive(Clone, Default)]

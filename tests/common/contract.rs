@@ -1,13 +1,13 @@
 //! The contract of a node's operations: their preconditions and effects. Both the simulated and the
 //! real operations must satisfy it, because no simulation can detect a difference between them.
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::operation::{
-    Inspection, Operation, Report, StartAs, StartFault, StopMode, WipePermission,
-};
-use surus::pure::problem::Problem;
 use surus_pure::cluster::cutover::{Job, Restore, Upgrade};
+use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::node::cutover_part::{Assignment, Part};
 use surus_pure::operation::{CutoverWork, WorkUnit};
+use surus_pure::operation::{
+    Inspection, Operation, Report, StartAs, StartFault, StopMode, WipePermission,
+};
+use surus_pure::problem::Problem;
 
 /// One node without flows that holds the lease. Its data directory is initially empty.
 pub trait Site {

@@ -1,7 +1,7 @@
 //! Tests the operator's callbacks as real child processes.
 use std::time::Duration;
 
-use surus::host::postgres::process::callback::{Action, Call, Callbacks};
+use surus_host::postgres::process::callback::{Action, Call, Callbacks};
 
 use super::program::{alive, line_of, text, until};
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use surus::host::os::account::Account;
+use surus_host::os::account::Account;
 
 struct CommandOutput {
     code: i32,

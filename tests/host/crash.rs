@@ -9,10 +9,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::node::state::scheduled_restart::ScheduledRestart;
-use surus::host::os::private_file;
-use surus::host::storage::journal::Journal;
-use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};
+use surus_host::node::state::scheduled_restart::ScheduledRestart;
+use surus_host::os::private_file;
+use surus_host::storage::journal::Journal;
+use surus_host::storage::raft_log::{LogStore, LogWrite, SledLog};
 use tempfile::TempDir;
 
 use crate::disk::{Loop, disk_with_power, make_image, run, text};

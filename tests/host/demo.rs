@@ -26,7 +26,7 @@ impl Fixture {
         fs::set_permissions(root.path(), fs::Permissions::from_mode(0o755)).expect("ours");
         let bin = root.path().join("bin");
         fs::create_dir(&bin).expect("the directory is new");
-        for name in surus::host::config::bin_dir::PROGRAMS {
+        for name in surus_host::config::bin_dir::PROGRAMS {
             script(&bin.join(name), "echo 'postgres (PostgreSQL) 15.18'");
         }
         script(

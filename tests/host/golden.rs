@@ -7,32 +7,32 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
-use surus::host::node::state::method_history::TriedMethods;
-use surus::host::node::state::scheduled_restart::ScheduledRestart;
-use surus::host::os::private_file;
-use surus::host::peer::frame::{check_peer_message, check_raft_message};
-use surus::host::peer::{Hello, PeerEvent};
-use surus::host::storage::journal::Journal;
-use surus::host::storage::load::restored;
-use surus::host::storage::raft_log::SledLog;
-use surus::pure::cluster::slots::logical::LogicalSlotTracker;
-use surus::pure::cluster::state::ClusterState;
-use surus::pure::consensus::recovery::quorum_loss::last_state;
-use surus::pure::consensus::recovery::snapshot_file::Saved;
-use surus::pure::patroni::{cluster, metrics};
-use surus::sim::plan::scenario::Scenario;
+use surus_host::node::state::method_history::TriedMethods;
+use surus_host::node::state::scheduled_restart::ScheduledRestart;
+use surus_host::os::private_file;
+use surus_host::peer::frame::{check_peer_message, check_raft_message};
+use surus_host::peer::{Hello, PeerEvent};
 use surus_host::postgres::Server;
+use surus_host::storage::journal::Journal;
+use surus_host::storage::load::restored;
+use surus_host::storage::raft_log::SledLog;
 use surus_pure::cluster::facts::FactAdditions;
+use surus_pure::cluster::slots::logical::LogicalSlotTracker;
+use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::ReplicaMethod;
 use surus_pure::config::value::method_options::restore_origin;
 use surus_pure::consensus::message::PeerMessage;
+use surus_pure::consensus::recovery::quorum_loss::last_state;
+use surus_pure::consensus::recovery::snapshot_file::Saved;
 use surus_pure::doctor::restored_config::ignored_configuration;
 use surus_pure::dump::recent::{Logs, Severity};
 use surus_pure::flow::any::resume;
 use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::patroni::bodies::diagnosis::Cause;
 use surus_pure::patroni::bodies::status::Status;
+use surus_pure::patroni::{cluster, metrics};
 use surus_pure::why;
+use surus_sim::plan::scenario::Scenario;
 use tempfile::TempDir;
 
 use crate::consensus::peers::{hello, node_with};
@@ -293,7 +293,7 @@ fn base_backup_of_0_9_0_is_distinguished_from_manual_backup() {
     for (label, is_foreign) in [(own.replace("Surus replica", "manual"), true), (own, false)] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.mark_unfinished("basebackup").expect("marked");
+        server.data().mark_unfinished("basebackup").expect("marked");
         fs::create_dir_all(server.data_dir.join("global")).expect("mkdir");
         for name in ["backup_manifest", "global/pg_control"] {
             fs::write(server.data_dir.join(name), "").expect("written");

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use serde_json::json;
-use surus::host::storage::journal::Journal;
-use surus::host::storage::raft_log::{LogStore, LogWrite, SledLog};
+use surus_host::storage::journal::Journal;
+use surus_host::storage::raft_log::{LogStore, LogWrite, SledLog};
 
 use crate::without_root::{inspect_daemon, number};
 

@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use surus::host::config::bin_dir::{PROGRAMS, find_bin_dir};
-use surus::host::os::procfs::{self, kill_all};
-use surus::host::postgres::process::command::{Program, Stream};
-use surus::pure::config::load;
+use surus_host::config::bin_dir::{PROGRAMS, find_bin_dir};
+use surus_host::os::procfs::{self, kill_all};
+use surus_host::postgres::process::command::{Program, Stream};
+use surus_pure::config::load;
 
 fn shell(script: &str, mark: &Path) -> Program {
     Program::new("sh", mark, None).args(["-c", script])

@@ -9,11 +9,11 @@ use std::process::{Command, Stdio};
 use protobuf::Message as _;
 use raft::eraftpb::Entry;
 use serde_json::json;
-use surus::host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::state::{ClusterState, Initialize, Member};
-use surus::pure::consensus::recovery::snapshot_file::{Saved, Voucher};
 use surus::tools::quorum_loss::{Prepared, prepare};
+use surus_host::storage::raft_log::{Identity, LogStore, LogWrite, SledLog};
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::state::{ClusterState, Initialize, Member};
+use surus_pure::consensus::recovery::snapshot_file::{Saved, Voucher};
 
 /// Writes the log of node 7, whose cluster was restored from a snapshot that one entry follows.
 fn write_log(path: &Path) -> Identity {

@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use surus::host::postgres::{Connection, Server};
+use surus_host::postgres::{Connection, Server};
 
 use crate::failing_disk::{ALL_FAILURE_MODES, FailingDisk, How};
 use operations::{MOVE, MOVE_OF_ENTRIES, OPERATIONS, Operation, Parts, WAITING};

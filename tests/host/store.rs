@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use proptest::prelude::*;
 use serde_json::json;
-use surus::host::storage::journal::{Journal, RECORDS_MAX};
-use surus::host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, PrivateKey, SledLog};
+use surus_host::storage::journal::{Journal, RECORDS_MAX};
+use surus_host::storage::raft_log::{Identity, Loaded, LogStore, LogWrite, PrivateKey, SledLog};
 use tempfile::TempDir;
 
 #[derive(Clone, Debug)]

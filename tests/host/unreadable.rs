@@ -6,10 +6,10 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use surus::host::os::fs::Files;
-use surus::host::postgres::Server;
-use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::wal::archive_history::Archiving;
+use surus_host::os::fs::Files;
+use surus_host::postgres::Server;
+use surus_host::postgres::conf::files::{ConfFiles, Signal};
+use surus_host::postgres::wal::archive_history::Archiving;
 
 fn server(dir: &Path) -> Server {
     for name in ["data/pg_wal/archive_status", "data/global", "bin"] {
@@ -48,7 +48,7 @@ async fn unreadable_timeline_history_is_preserved() {
     let older = make_unreadable(server.data_dir.join("pg_wal/00000002.history"));
     assert!(server.archive_histories_up_to(3, &Archiving::Off).await.is_err());
     assert!(is_untouched(&older));
-    assert!(server.history_text(2).is_err());
+    assert!(server.wal().history_text(2).is_err());
 }
 
 #[tokio::test]
@@ -56,7 +56,7 @@ async fn unreadable_bootstrap_marker_is_not_treated_as_missing() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = server(dir.path());
     make_unreadable(dir.path().join("data.surus-incomplete"));
-    assert!(server.bootstrap_marker().is_err());
+    assert!(server.data().bootstrap_marker().is_err());
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use surus::host::os::account::Account;
+use surus_host::os::account::Account;
 
 use crate::ports::free_ports;
 use crate::prerequisite::has_root;

@@ -9,17 +9,17 @@ use std::sync::Arc;
 
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use surus::pure::cluster::Millis;
-use surus::pure::cluster::state::command::Command;
-use surus::pure::cluster::state::{
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::state::{
     ClusterState, Decision, Failsafe, Initialize, Lease, Member, Purpose,
 };
-use surus::pure::config::Dynamic;
-use surus::pure::consensus::context::{Context, Role, Settings};
-use surus::pure::consensus::io::Outbox;
-use surus::pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Promise, Renewal};
-use surus::pure::consensus::membership::founding_record::FoundingRecord;
-use surus::pure::guard::Grant;
+use surus_pure::config::Dynamic;
+use surus_pure::consensus::context::{Context, Role, Settings};
+use surus_pure::consensus::io::Outbox;
+use surus_pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Promise, Renewal};
+use surus_pure::consensus::membership::founding_record::FoundingRecord;
+use surus_pure::guard::Grant;
 
 use super::log::Log;
 

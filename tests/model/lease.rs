@@ -13,14 +13,14 @@ use std::sync::Arc;
 
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use surus::pure::cluster::Millis;
-use surus::pure::cluster::state::command::Command;
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
-use surus::pure::config::Dynamic;
-use surus::pure::consensus::context::{Context, Role, Settings};
-use surus::pure::consensus::io::Outbox;
-use surus::pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Renewal};
-use surus::pure::guard::Grant;
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
+use surus_pure::config::Dynamic;
+use surus_pure::consensus::context::{Context, Role, Settings};
+use surus_pure::consensus::io::Outbox;
+use surus_pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Renewal};
+use surus_pure::guard::Grant;
 use surus_pure::suspension::lead::lead_ms;
 
 use super::log::Log;

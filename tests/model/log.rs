@@ -3,8 +3,8 @@ use std::collections::HashMap;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 
-use surus::pure::cluster::state::ClusterState;
-use surus::pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::cluster::state::command::{Command, Outcome};
 
 /// A model log. Histories with the same entries share their states, which makes logs cheap to store
 /// and compare.

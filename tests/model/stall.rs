@@ -6,12 +6,12 @@
 //! guard is represented by the last deadline that the holder has sent to it.
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use surus::pure::cluster::Millis;
-use surus::pure::cluster::state::{ClusterState, Lease, Member, Purpose};
-use surus::pure::config::Dynamic;
-use surus::pure::consensus::context::{Context, Role, Settings};
-use surus::pure::consensus::io::{Outbox, Output};
-use surus::pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Renewal};
+use surus_pure::cluster::Millis;
+use surus_pure::cluster::state::{ClusterState, Lease, Member, Purpose};
+use surus_pure::config::Dynamic;
+use surus_pure::consensus::context::{Context, Role, Settings};
+use surus_pure::consensus::io::{Outbox, Output};
+use surus_pure::consensus::lease::{Ack, Arbiter, Holder, MARGIN_MS, Renewal};
 
 const TTL_MS: Millis = 5_000;
 /// The longest interval between an arbiter's checks that is not a stall.

@@ -16,22 +16,22 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
-use surus::pure::cluster::facts::Facts;
-use surus::pure::cluster::failover::eligibility::{Candidate, Election, eligible};
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::state::command::{Command, Outcome};
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
-use surus::pure::cluster::sync::{STRICT_PLACEHOLDER, SyncStep};
-use surus::pure::config::{Dynamic, PostgresSettings};
-use surus::pure::consensus::context::{Context, Role, Settings};
-use surus::pure::consensus::io::Outbox;
-use surus::pure::consensus::peers::gossip::Gossip;
-use surus::pure::flow::node::{Event, Node};
-use surus::pure::machine::{Input, Machine, Record};
-use surus::pure::node::situation::{OperatorRequests, Situation, Sources};
-use surus::pure::operation::Report;
-use surus::pure::postgres::guc::sync_standby_names;
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::failover::eligibility::{Candidate, Election, eligible};
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
+use surus_pure::cluster::sync::{STRICT_PLACEHOLDER, SyncStep};
+use surus_pure::config::{Dynamic, PostgresSettings};
+use surus_pure::consensus::context::{Context, Role, Settings};
+use surus_pure::consensus::io::Outbox;
+use surus_pure::consensus::peers::gossip::Gossip;
+use surus_pure::flow::node::{Event, Node};
+use surus_pure::machine::{Input, Machine, Record};
+use surus_pure::node::situation::{OperatorRequests, Situation, Sources};
+use surus_pure::operation::Report;
+use surus_pure::postgres::guc::sync_standby_names;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use self::world::{
     ACTIONS, Action, CLUSTER, Look, ModelState, Mutation, NAMES, Standby, Variant, Work,

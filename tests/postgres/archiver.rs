@@ -3,12 +3,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use surus::host::postgres::Server;
-use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::wal::archive_history::{Archiving, HistoryArchiving};
-use surus::host::postgres::wal::archive_pending::Originals;
-use surus::pure::operation::StopMode;
+use surus_host::postgres::Server;
+use surus_host::postgres::conf::files::{ConfFiles, Signal};
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::wal::archive_history::{Archiving, HistoryArchiving};
+use surus_host::postgres::wal::archive_pending::Originals;
+use surus_pure::operation::StopMode;
 
 use crate::harness::{Fixture, LONG, files, own, sql};
 

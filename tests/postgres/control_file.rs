@@ -1,8 +1,8 @@
 //! Compares the direct decoding of `pg_control` with the output of pg_controldata.
-use surus::host::postgres::Server;
-use surus::pure::operation::StopMode;
-use surus::pure::postgres::delta::control_file::{PATH, summary};
-use surus::pure::postgres::format::controldata::Control;
+use surus_host::postgres::Server;
+use surus_pure::operation::StopMode;
+use surus_pure::postgres::delta::control_file::{PATH, summary};
+use surus_pure::postgres::format::controldata::Control;
 
 use super::harness::{Fixture, LONG};
 

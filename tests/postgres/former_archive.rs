@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::node::config_files;
-use surus::host::operations::execute;
-use surus::pure::cluster::state::command::Command;
-use surus::pure::flow::node::Node;
-use surus::pure::machine::Machine;
-use surus::pure::operation::{Operation, StopMode};
+use surus_host::node::config_files;
+use surus_host::operations::execute;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::flow::node::Node;
+use surus_pure::machine::Machine;
+use surus_pure::operation::{Operation, StopMode};
 
 use crate::contract::Site;
 use crate::harness::{Fixture, LONG, sql};
@@ -47,7 +47,7 @@ async fn standby_cluster(fixture: &Fixture) -> RealNode {
         sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     }
     execute_ok(&mut daemon, stop(StopMode::Fast)).await;
-    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
     shell("find data -mindepth 1 -delete; cp -a copy/. data/");
 
     let system_identifier =

@@ -2,7 +2,7 @@
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use surus::host::postgres::postmaster::start::Ready;
+use surus_host::postgres::postmaster::start::Ready;
 
 use crate::harness::{Fixture, LONG, files};
 

@@ -2,10 +2,10 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use surus::host::daemon::run;
-use surus::host::guard::deadline::lock;
-use surus::host::operations::guard;
-use surus::pure::operation::Operation;
+use surus_host::daemon::run;
+use surus_host::guard::deadline::lock;
+use surus_host::operations::guard;
+use surus_pure::operation::Operation;
 
 use crate::contract::Site;
 use crate::harness::{Fixture, kill};

@@ -5,19 +5,19 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal as Unix};
-use surus::host::os::account::Account;
-use surus::host::postgres::client::error::Refusal;
-use surus::host::postgres::client::session::Session;
-use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::provision::basebackup::Remote;
-use surus::host::postgres::provision::progress::CopyEvent;
-use surus::host::postgres::replication::roles::{Role, RoleKind};
-use surus::host::postgres::replication::status::Monitor;
-use surus::host::postgres::{Connection, Server};
-use surus::pure::cluster::facts::sql::SqlFacts;
-use surus::pure::config::Secret;
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_host::os::account::Account;
+use surus_host::postgres::client::error::Refusal;
+use surus_host::postgres::client::session::Session;
+use surus_host::postgres::conf::files::{ConfFiles, Signal};
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::provision::basebackup::Remote;
+use surus_host::postgres::provision::progress::CopyEvent;
+use surus_host::postgres::replication::roles::{Role, RoleKind};
+use surus_host::postgres::replication::status::Monitor;
+use surus_host::postgres::{Connection, Server};
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::config::Secret;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use crate::ports::free_ports;
 use crate::prerequisite::require;
@@ -125,7 +125,7 @@ impl Fixture {
 impl Drop for Fixture {
     fn drop(&mut self) {
         for server in &self.servers {
-            let left = server.presence().expect("scan for processes");
+            let left = server.postmaster().presence().expect("scan for processes");
             left.postmaster.into_iter().chain(left.others).for_each(|pid| kill(pid, Unix::KILL));
         }
     }

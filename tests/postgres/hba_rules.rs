@@ -1,7 +1,7 @@
 //! Tests that Surus evaluates pg_hba.conf in the same way as a real server.
-use surus::host::postgres::client::session::Session;
-use surus::pure::postgres::hba::login::{Login, Origin, refusal};
-use surus::pure::postgres::hba::unreadable_to;
+use surus_host::postgres::client::session::Session;
+use surus_pure::postgres::hba::login::{Login, Origin, refusal};
+use surus_pure::postgres::hba::unreadable_to;
 
 use super::harness::*;
 

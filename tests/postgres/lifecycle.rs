@@ -5,17 +5,16 @@ use std::time::Duration;
 use actix::Actor;
 use rustix::process::Signal;
 use serde_json::json;
-use surus::host::node::api::requests::serve_requests;
-use surus::host::node::flow_actor::FlowActor;
-use surus::host::node::health::monitor;
-use surus::host::node::{NodeContext, ha_loop};
-use surus::host::operations::guard;
-use surus::host::postgres::Server;
-use surus::host::rest::handle::Request;
-use surus::pure::cluster::state::command::{Command, Outcome};
-use surus::pure::flow::node::State;
-use surus::pure::operation::Report;
-use surus::pure::problem::Problem;
+use surus_host::daemon::tasks;
+use surus_host::node::NodeContext;
+use surus_host::node::api::requests::serve_requests;
+use surus_host::node::flow_actor::FlowActor;
+use surus_host::postgres::Server;
+use surus_host::rest::handle::Request;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::flow::node::State;
+use surus_pure::operation::Report;
+use surus_pure::problem::Problem;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
@@ -31,9 +30,7 @@ fn start_node(daemon: &RealNode) -> (mpsc::Sender<Request>, ExitReceiver) {
         ended.send(result.is_ok()).ok();
     });
     let node = FlowActor::node(context.clone(), on_end).start();
-    actix::spawn(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
-    actix::spawn(guard::watch_guard(context.clone()));
-    actix::spawn(ha_loop::run_cycles(context.clone(), node));
+    tasks::start_for_server(&context, node);
     let (requests, received) = mpsc::channel(1);
     actix::spawn(serve_requests(context, received));
     (requests, end)
@@ -97,7 +94,7 @@ async fn node_leads_restarts_recovers_from_crash_and_stops() {
     wait_until("leader", &daemon, is_leading).await;
     let server = daemon.0.server().expect("the node has a server");
     let postmaster = || {
-        let presence = server.presence().expect("scan for processes");
+        let presence = server.postmaster().presence().expect("scan for processes");
         presence.postmaster.expect("the postmaster is running")
     };
     let first = postmaster();
@@ -154,7 +151,7 @@ async fn node_leads_restarts_recovers_from_crash_and_stops() {
 
     kill(second, Signal::KILL);
     let has_restarted = |context: &NodeContext| {
-        let now = server.presence().ok().and_then(|found| found.postmaster);
+        let now = server.postmaster().presence().ok().and_then(|found| found.postmaster);
         is_leading(context) && now.is_some_and(|pid| pid != second)
     };
     wait_until("leader after a crash", &daemon, has_restarted).await;
@@ -162,5 +159,5 @@ async fn node_leads_restarts_recovers_from_crash_and_stops() {
     daemon.0.asked.requests.borrow_mut().stop = true;
     daemon.0.wake.cycle.notify_one();
     assert_eq!(timeout(LONG, end).await.expect("the node stops in time"), Ok(true));
-    assert_eq!(server.presence(), Ok(Default::default()));
+    assert_eq!(server.postmaster().presence(), Ok(Default::default()));
 }

@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use surus::host::postgres::client::connect::Socket;
-use surus::host::postgres::client::error::Refusal;
-use surus::host::postgres::client::libpq_defaults::with_home_files;
-use surus::host::postgres::client::session::Session;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::replication::status::Monitor;
-use surus::host::postgres::{Connection, Server};
-use surus::pure::problem::Problem;
+use surus_host::postgres::client::connect::Socket;
+use surus_host::postgres::client::error::Refusal;
+use surus_host::postgres::client::libpq_defaults::with_home_files;
+use surus_host::postgres::client::session::Session;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::replication::status::Monitor;
+use surus_host::postgres::{Connection, Server};
+use surus_pure::problem::Problem;
 
 use super::harness::*;
 
@@ -200,7 +200,7 @@ async fn socket_login_uses_server_os_user() {
     let Some(mut fixture) = Fixture::new() else { return };
     let mut server = fixture.server("one");
     let account =
-        surus::host::os::account::Account::by_name("postgres").expect("the OS user exists");
+        surus_host::os::account::Account::by_name("postgres").expect("the OS user exists");
     server.connection.user = "postgres".into();
     let options = ["--auth-local=peer".to_owned(), no_sync()];
     server.initdb(&options, "postgres", None).await.expect("initdb");
@@ -251,19 +251,19 @@ async fn rejected_login_is_reported_and_retried_with_backoff() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.primary("one").await;
     let mut wrong = server.clone();
-    wrong.connection.password = Some(surus::pure::config::Secret("wrong".into()));
+    wrong.connection.password = Some(surus_pure::config::Secret("wrong".into()));
     let mut monitor = Monitor::default();
     for _ in 0..20 {
         let refused = monitor.facts(&wrong.connection).await.expect_err("refused");
         let Refusal::Denied(text) = refused else { panic!("{refused:?}") };
         assert!(text.says("SQLSTATE 28P01") && !text.says("wrong"), "{text}");
     }
-    let log = std::fs::read_to_string(server.log_path()).expect("read the server log");
+    let log = std::fs::read_to_string(server.log().log_path()).expect("read the server log");
     let attempts = log.matches("password authentication failed").count();
     assert!((1..10).contains(&attempts), "{attempts} attempts of 20");
     monitor.facts(&server.connection).await.expect("a different password is tried immediately");
     // Starting the server does not depend on a successful login by Surus.
-    server.stop(surus::pure::operation::StopMode::Fast, Some(LONG)).await.expect("stop");
+    server.stop(surus_pure::operation::StopMode::Fast, Some(LONG)).await.expect("stop");
     wrong.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("the server starts");
 }
 

@@ -42,8 +42,8 @@ mod validate;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal as Unix};
-use surus::host::postgres::client::probe::wait_for_response;
-use surus::host::postgres::postmaster::start::Ready;
+use surus_host::postgres::client::probe::wait_for_response;
+use surus_host::postgres::postmaster::start::Ready;
 
 use harness::*;
 
@@ -122,6 +122,7 @@ async fn hung_postmaster_is_detected_by_new_connection() {
         .expect("the postmaster responds");
     let session = session(&server).await;
     let postmaster = server
+        .postmaster()
         .presence()
         .expect("scan for processes")
         .postmaster

@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
-use surus::host::node::diagnostics::host;
-use surus::host::node::health::monitor;
-use surus::host::node::slots::physical;
-use surus::host::operations::guard;
-use surus::host::postgres::Server;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::process::callback::{Action, Call};
-use surus::pure::cluster::facts::sql::SqlFailure;
-use surus::pure::config::Dynamic;
-use surus::pure::operation::{Operation, StopMode, WipePermission};
-use surus::pure::postgres::state::{PgState, Role};
+use surus_host::node::diagnostics::host;
+use surus_host::node::health::monitor;
+use surus_host::node::slots::physical;
+use surus_host::operations::guard;
+use surus_host::postgres::Server;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::process::callback::{Action, Call};
+use surus_pure::cluster::facts::sql::SqlFailure;
+use surus_pure::config::Dynamic;
+use surus_pure::operation::{Operation, StopMode, WipePermission};
+use surus_pure::postgres::state::{PgState, Role};
 
 use crate::contract::Site;
 use crate::harness::{Fixture, LONG, files, kill, own, session, sql};
@@ -140,7 +140,7 @@ async fn move_aside_keeps_three_failed_attempts_and_all_other_data() {
     for (suffix, kept) in [("failed", 3), ("kept", 4)] {
         for _ in 0..4 {
             let version = write_pg_version(&server);
-            server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
+            server.data().mark_unfinished("bootstrap restoring - initdb").expect("marked");
             let suffix = suffix.to_owned();
             let moved = daemon.execute(Operation::MoveDataDirectoryAside { suffix }).await;
             moved.expect("the directory is moved or removed");
@@ -159,7 +159,7 @@ async fn partial_rewind_or_restore_is_moved_aside_not_removed() {
     let restored = "bootstrap restored 0123abcd backup";
     for (marker, suffix) in [("rewind", "rewind"), (restored, "failed_bootstrap")] {
         let version = write_pg_version(&server);
-        server.mark_unfinished(marker).expect("marked");
+        server.data().mark_unfinished(marker).expect("marked");
         let permission = WipePermission::OwnLeftovers;
         daemon.execute(Operation::ClearDataDirectory { permission }).await.expect("cleared");
         assert_eq!((version.exists(), server.moved_aside_count(suffix)), (false, 1), "{marker}");
@@ -189,7 +189,7 @@ async fn pending_wal_is_archived_before_data_is_moved_or_removed() {
         let files = [server.data_dir.join("PG_VERSION"), wal.join(&segment), ready];
         files.iter().for_each(|file| std::fs::write(file, "15").expect("written"));
         files.iter().chain([&wal, &status]).for_each(|path| own(&server, path));
-        server.mark_unfinished("copy").expect("marked");
+        server.data().mark_unfinished("copy").expect("marked");
         daemon.execute(operation).await.expect("the operation succeeds");
         assert!(archive.join(&segment).exists(), "{number}");
     }
@@ -202,7 +202,7 @@ async fn bootstrap_checks_port_and_keeps_restored_data() {
     let mut daemon = RealNode::new(fixture.dir.path(), "").await;
     let server = daemon.0.server().expect("the node has a server");
     write_pg_version(&server);
-    server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
+    server.data().mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
     let port = daemon.0.postgresql().expect("the postgresql section").port;
     let taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
     let create = Operation::CreateCluster { method: "initdb".into() };

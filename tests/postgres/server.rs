@@ -3,20 +3,20 @@ use std::path::Path;
 use std::time::Duration;
 
 use rustix::process::Signal as Unix;
-use surus::host::postgres::client::session::Session;
-use surus::host::postgres::datadir::free_space::size_of;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::postmaster::stop::StoppedBy;
-use surus::host::postgres::process::pidfd::PostmasterTracker;
-use surus::host::postgres::provision::basebackup::Remote;
-use surus::host::postgres::provision::progress::CopyEvent;
-use surus::host::postgres::replication::status::Monitor;
-use surus::host::postgres::wal::archive_history::Archiving;
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::facts::sql::SqlFacts;
-use surus::pure::operation::StopMode;
+use surus_host::postgres::client::session::Session;
+use surus_host::postgres::datadir::free_space::size_of;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::postmaster::stop::StoppedBy;
+use surus_host::postgres::process::pidfd::PostmasterTracker;
+use surus_host::postgres::provision::basebackup::Remote;
+use surus_host::postgres::provision::progress::CopyEvent;
 use surus_host::postgres::recovery::conflicts::terminate_blockers;
+use surus_host::postgres::replication::status::Monitor;
+use surus_host::postgres::wal::archive_history::Archiving;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::node::held_replay::Sessions;
+use surus_pure::operation::StopMode;
 
 use crate::harness::*;
 
@@ -325,7 +325,7 @@ async fn killed_postmaster_is_detected_and_restarted() {
     let pid = server.postmaster_pid().await.expect("look").expect("runs");
     tokio::time::sleep(Duration::from_millis(50)).await;
     // Frozen backends outlive their postmaster.
-    let presence = server.presence().expect("scan for processes");
+    let presence = server.postmaster().presence().expect("scan for processes");
     assert!(presence.others.len() >= 4);
     presence.others.iter().for_each(|pid| kill(*pid, Unix::STOP));
     kill(pid, Unix::KILL);
@@ -334,7 +334,7 @@ async fn killed_postmaster_is_detected_and_restarted() {
         died.expect("surviving children do not hide the postmaster's exit").expect("joined"),
         Some(pid)
     );
-    let left = server.presence().expect("scan for processes");
+    let left = server.postmaster().presence().expect("scan for processes");
     assert_eq!((left.postmaster, left.others.len()), (None, presence.others.len()));
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     for orphan in presence.others {
@@ -396,7 +396,7 @@ async fn stop_escalates_to_sigkill() {
     let short = Some(Duration::from_millis(200));
     let stopped = server.stop(StopMode::Fast, short).await.expect("stop");
     assert_eq!(stopped.by, StoppedBy::Kill);
-    assert_eq!(server.presence(), Ok(Default::default()));
+    assert_eq!(server.postmaster().presence(), Ok(Default::default()));
     assert_eq!(server.stop(StopMode::Fast, None).await.expect("no-op").by, StoppedBy::Nothing);
 }
 
@@ -420,7 +420,7 @@ async fn diverged_primary_is_rewound() {
     let unreachable = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
     assert!(one.rewind(&unreachable, &[], LONG).await.is_err());
     assert_eq!(
-        one.unfinished(),
+        one.data().unfinished(),
         Ok(None),
         "nothing was changed, so the data is not marked incomplete"
     );
@@ -465,7 +465,7 @@ async fn base_backup_is_never_crash_recovered() {
     let from = remote(&one, "replicator");
     three.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
     // Remove Surus's marker, as if an operator had put the backup there.
-    three.mark_finished().expect("remove the marker");
+    three.data().mark_finished().expect("remove the marker");
     let found = three.inspect().await.expect("look").data;
     let could_lead =
         !matches!(found, DataDirectory::Present { was_primary: false, clean: false, .. });
@@ -489,7 +489,7 @@ async fn base_backup_is_never_crash_recovered() {
         before,
         "the control file is unchanged"
     );
-    assert_eq!(three.unfinished(), Ok(None));
+    assert_eq!(three.data().unfinished(), Ok(None));
     three
         .start(&files(&three, Some(&one)), LONG, Ready::Accepting)
         .await
@@ -516,7 +516,7 @@ async fn timeline_id_collision_is_detected() {
     three.checkpoint().await.expect("checkpoint");
     two.stop(StopMode::Fast, None).await.expect("stop");
 
-    two.mark_finished().expect("mark the base backup as complete");
+    two.data().mark_finished().expect("mark the base backup as complete");
     let leader = two.lineage(&remote(&three, "replicator")).await.expect("lineage");
     assert_eq!(leader.timeline, 2);
     let verdict = two.check_divergence(&leader, None).await.expect("verdict");

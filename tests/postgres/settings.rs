@@ -2,10 +2,10 @@
 use std::process::Command;
 
 use serde_json::{Value, json};
-use surus::host::node::config_files;
-use surus::host::node::diagnostics::host;
-use surus::pure::operation::StopMode;
-use surus::pure::postgres::guc::recovery::setting_in;
+use surus_host::node::config_files;
+use surus_host::node::diagnostics::host;
+use surus_pure::operation::StopMode;
+use surus_pure::postgres::guc::recovery::setting_in;
 
 use crate::harness::Fixture;
 use crate::operations::RealNode;

@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::postmaster::stop::StoppedBy;
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::operation::StopMode;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::postmaster::stop::StoppedBy;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::operation::StopMode;
 
 use rustix::process::Signal;
 
@@ -39,11 +39,11 @@ async fn hung_archive_command_does_not_block_stop() {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     };
-    let all = server.presence().expect("scan for processes");
+    let all = server.postmaster().presence().expect("scan for processes");
     let stopped = server.stop(StopMode::Fast, Some(NEVER)).await.expect("stop");
     assert!(stopped.clean, "{stopped:?}");
     assert!(stopped.by > StoppedBy::Fast, "{stopped:?}");
-    assert_eq!(server.presence(), Ok(Default::default()));
+    assert_eq!(server.postmaster().presence(), Ok(Default::default()));
     let pids = all.postmaster.into_iter().chain(all.others).map(|pid| pid.to_string());
     for pid in pids.chain([command]) {
         assert!(
@@ -139,12 +139,12 @@ async fn frozen_replica_under_load_does_not_block_stop() {
 
 /// Disables `wal_sender_timeout`. By default PostgreSQL terminates the walsender of an unresponsive
 /// client after a minute, which would be early enough for these tests to pass.
-async fn disable_wal_sender_timeout(server: &surus::host::postgres::Server) {
+async fn disable_wal_sender_timeout(server: &surus_host::postgres::Server) {
     sql(server, "ALTER SYSTEM SET wal_sender_timeout = 0").await;
     sql(server, "SELECT pg_catalog.pg_reload_conf()").await;
 }
 
-async fn value(server: &surus::host::postgres::Server, text: &str) -> String {
+async fn value(server: &surus_host::postgres::Server, text: &str) -> String {
     sql(server, text).await.unwrap_or_default()
 }
 
@@ -221,14 +221,14 @@ async fn single_user_server_is_not_treated_as_postmaster() {
     let single_user =
         server.script(&format!("sh -c \"echo 'SELECT pg_sleep(600)' | {single_user}\""));
     let checks = async {
-        while server.presence().expect("scan for processes").others.is_empty() {
+        while server.postmaster().presence().expect("scan for processes").others.is_empty() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert!(server.postmaster_handle().await.expect("scan for the postmaster").is_none());
         let started = server.start(&files(&server, None), LONG, Ready::ReadWrite).await;
         assert!(started.expect_err("the data directory is in use").says("postgres --single"));
         server.stop(StopMode::Fast, None).await.expect("stop");
-        assert_eq!(server.presence(), Ok(Default::default()));
+        assert_eq!(server.postmaster().presence(), Ok(Default::default()));
     };
     let (_ended, ()) = tokio::join!(single_user.expect("words").run(), checks);
 }

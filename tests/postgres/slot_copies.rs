@@ -1,11 +1,11 @@
 //! Tests the slots that Surus adds to or removes from the data directory of a standby.
-use surus::host::postgres::Server;
-use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::postmaster::start::Ready;
-use surus::pure::config::Decoding;
-use surus::pure::operation::StopMode;
-use surus::pure::postgres::version::Feature;
+use surus_host::postgres::Server;
+use surus_host::postgres::conf::files::{ConfFiles, Signal};
+use surus_host::postgres::postmaster::start::Ready;
+use surus_pure::config::Decoding;
+use surus_pure::operation::StopMode;
 use surus_pure::postgres::slot::reserved_slot;
+use surus_pure::postgres::version::Feature;
 
 use crate::harness::*;
 

@@ -3,12 +3,12 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use surus::host::node::config_files;
-use surus::host::operations::execute;
-use surus::host::postgres::conf::files::Signal;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::pure::flow::node::State;
-use surus::pure::operation::{Operation, Report, Source, StartAs, StartFault, StopMode};
+use surus_host::node::config_files;
+use surus_host::operations::execute;
+use surus_host::postgres::conf::files::Signal;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_pure::flow::node::State;
+use surus_pure::operation::{Operation, Report, Source, StartAs, StartFault, StopMode};
 
 use crate::contract::Site;
 use crate::harness::{Fixture, LONG, sql};
@@ -58,14 +58,14 @@ async fn start_without_leader_does_not_wait_for_hung_archive() {
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
-    let waiting = server.waiting_for_archive().expect("read");
+    let waiting = server.wal().waiting_for_archive().expect("read");
     assert!(!waiting.is_empty());
     let started = Instant::now();
     execute_ok(&mut daemon, standby()).await;
     let elapsed = started.elapsed();
     assert!(elapsed < Duration::from_secs(55), "the start waited a full minute for the archive");
     let kept = server.preserved_files().expect("read");
-    let still_waiting = server.waiting_for_archive().expect("read");
+    let still_waiting = server.wal().waiting_for_archive().expect("read");
     assert!(waiting.iter().all(|name| kept.contains(name) || still_waiting.contains(name)));
     // A start that took at most five seconds has finished the archiving attempt and copies.
     assert!(
@@ -83,11 +83,11 @@ async fn start_without_leader_needs_no_space_for_pending_wal() {
     let server = daemon.0.server().expect("the node has a server");
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
-    std::fs::write(server.unarchived_dir(), "in the way").expect("written");
-    let waiting = server.waiting_for_archive().expect("read");
+    std::fs::write(server.wal().unarchived_dir(), "in the way").expect("written");
+    let waiting = server.wal().waiting_for_archive().expect("read");
     execute_ok(&mut daemon, standby()).await;
     assert!(
-        !waiting.is_empty() && server.waiting_for_archive() == Ok(waiting),
+        !waiting.is_empty() && server.wal().waiting_for_archive() == Ok(waiting),
         "the segments remain pending"
     );
 }
@@ -104,7 +104,7 @@ async fn former_primary_archives_pending_wal_before_following() {
     let server = daemon.0.server().expect("the node has a server");
     sql(&server, "SELECT pg_catalog.pg_switch_wal()").await;
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
-    let waiting = server.waiting_for_archive().expect("read");
+    let waiting = server.wal().waiting_for_archive().expect("read");
     std::fs::write(archive.join("mended"), "").expect("written");
     let leader = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
     let start_as = StartAs::Standby { source: Some(leader) };

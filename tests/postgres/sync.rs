@@ -4,14 +4,14 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
-use surus::host::node::config_files;
-use surus::host::postgres::Server;
-use surus::host::postgres::client::session::Session;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::pure::cluster::state::command::Command;
-use surus::pure::cluster::sync::STRICT_PLACEHOLDER;
-use surus::pure::operation::{Operation, StopMode};
-use surus::pure::postgres::state::Role;
+use surus_host::node::config_files;
+use surus_host::postgres::Server;
+use surus_host::postgres::client::session::Session;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
+use surus_pure::operation::{Operation, StopMode};
+use surus_pure::postgres::state::Role;
 
 use crate::contract::Site;
 use crate::facts_when;
@@ -91,6 +91,7 @@ async fn assert_names_cleared_after_reload(daemon: &mut RealNode) {
     let clear = Operation::SetSynchronousStandbyNames { value: String::new() };
     let server = daemon.0.server().expect("the node has a server");
     let postmaster = server
+        .postmaster()
         .presence()
         .expect("scan for processes")
         .postmaster

@@ -1,9 +1,9 @@
 //! Tests a standby that has received only a part of a new timeline's first segment.
 use std::fs;
 
-use surus::host::postgres::Server;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::pure::operation::StopMode;
+use surus_host::postgres::Server;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_pure::operation::StopMode;
 use surus_pure::postgres::wal::{DEFAULT_SEGMENT_BYTES, file_name};
 
 use crate::harness::*;
@@ -48,7 +48,7 @@ async fn standby_with_incomplete_first_segment_is_promoted() {
     let Some(mut fixture) = Fixture::new() else { return };
     let standby = interrupted_standby(&mut fixture).await;
     let has_switched = || {
-        let log = fs::read_to_string(standby.log_path()).expect("the log is readable");
+        let log = fs::read_to_string(standby.log().log_path()).expect("the log is readable");
         log.contains("new target timeline is 2")
     };
     facts_when(&standby, |_| has_switched()).await;

@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 
-use surus::host::config::bin_dir::PROGRAMS;
+use surus_host::config::bin_dir::PROGRAMS;
 
 use crate::harness::Fixture;
 use crate::seccomp::filter_call;

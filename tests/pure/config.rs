@@ -11,8 +11,8 @@ mod sources;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use surus::pure::config::redact::redacted;
-use surus::pure::config::{Config, Dynamic, Fault, PeerAccess, effective, load, read_parts};
+use surus_pure::config::redact::redacted;
+use surus_pure::config::{Config, Dynamic, Fault, PeerAccess, effective, load, read_parts};
 
 const SAMPLE: &str = include_str!("../fixtures/patroni.yml");
 
@@ -326,7 +326,7 @@ fn folded_header_is_joined_and_invalid_header_is_reported() {
     let text = "scope: a\nname: n\nraft: {data_dir: /r, self_addr: '127.0.0.1:1'}\nrestapi:\n  \
         listen: 127.0.0.1:2\n  http_extra_headers:\n    X B: c\n    X-A: |\n      a\n      b\n";
     let config =
-        surus::pure::config::load("a.yml".as_ref(), text, &Default::default()).expect("valid");
+        surus_pure::config::load("a.yml".as_ref(), text, &Default::default()).expect("valid");
     assert_eq!(
         serde_json::json!(config.restapi.http_extra_headers),
         serde_json::json!({"X-A": "a b"})

@@ -4,10 +4,10 @@
 //! isolation, using `replica_build`.
 use std::io;
 
-use surus::pure::chart::{Name, Names};
-use surus::pure::flow::replica_build::{self, Delay, Event, ReplicaBuild, State};
-use surus::pure::machine::{Effect, Input, Journal, Machine, Record};
-use surus::pure::operation::{
+use surus_pure::chart::{Name, Names};
+use surus_pure::flow::replica_build::{self, Delay, Event, ReplicaBuild, State};
+use surus_pure::machine::{Effect, Input, Journal, Machine, Record};
+use surus_pure::operation::{
     Offer, OfferKind, Operation, ReinitOptions, Report, Source, WipePermission,
 };
 
@@ -258,10 +258,10 @@ mod stays {
     use std::fmt;
 
     use serde::{Deserialize, Serialize};
-    use surus::pure::chart::{Chart, Edge, Implementation, Name, Names, StateRow, Trigger};
-    use surus::pure::cluster::Millis;
-    use surus::pure::machine::{Flow, Input};
-    use surus::pure::operation::Operation;
+    use surus_pure::chart::{Chart, Edge, Implementation, Name, Names, StateRow, Trigger};
+    use surus_pure::cluster::Millis;
+    use surus_pure::machine::{Flow, Input};
+    use surus_pure::operation::Operation;
 
     macro_rules! name {
         ($kind:ident { $($variant:ident = $text:literal),* }) => {

@@ -1,7 +1,7 @@
 //! Tests of peer messages and of which nodes may send them.
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::state::Member;
-use surus::pure::consensus::message::{BookEntry, Genesis, PeerMessage};
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::state::Member;
+use surus_pure::consensus::message::{BookEntry, Genesis, PeerMessage};
 
 fn member(key: Option<NodeKey>) -> Member {
     Member { name: "a".into(), raft_addr: "a:1".into(), key, ..Member::default() }

@@ -5,16 +5,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use serde_json::{Map, Value, json};
-use surus::host::config::bin_dir::program_version;
-use surus::host::config::{check_host, check_ports, find_bin_dir, load_file};
-use surus::pure::config::{Config, HostPort, PgUser, PostgresSettings, Postgresql, load};
-use surus::pure::postgres::conninfo::user_conninfo;
-use surus::pure::postgres::guc::recovery::{Upstream, standby_parameters};
-use surus::pure::postgres::guc::settings::{
+use surus_host::config::bin_dir::program_version;
+use surus_host::config::{check_host, check_ports, find_bin_dir, load_file};
+use surus_pure::config::{Config, HostPort, PgUser, PostgresSettings, Postgresql, load};
+use surus_pure::postgres::conninfo::user_conninfo;
+use surus_pure::postgres::guc::recovery::{Upstream, standby_parameters};
+use surus_pure::postgres::guc::settings::{
     Parameters, Server, command_line, conf_text, parameters,
 };
-use surus::pure::postgres::guc::sync_standby_names::{any_names, first_names};
-use surus::pure::postgres::version::Version;
+use surus_pure::postgres::guc::sync_standby_names::{any_names, first_names};
+use surus_pure::postgres::version::Version;
 use tempfile::TempDir;
 
 use crate::prerequisite::require;

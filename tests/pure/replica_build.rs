@@ -6,11 +6,11 @@ mod source_ranking;
 
 use std::io;
 
-use surus::pure::cluster::facts::BuildProgress;
-use surus::pure::flow::replica_build::{Delay, Event, ReplicaBuild, State};
-use surus::pure::machine::{Effect, Input, Journal, Machine, Record};
-use surus::pure::node::situation::{LeaseStatus, Situation, StandbyStatus};
-use surus::pure::operation::{
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::flow::replica_build::{Delay, Event, ReplicaBuild, State};
+use surus_pure::machine::{Effect, Input, Journal, Machine, Record};
+use surus_pure::node::situation::{LeaseStatus, Situation, StandbyStatus};
+use surus_pure::operation::{
     Method, Offer, OfferKind, Operation, ReinitOptions, Remote, Report, Source, StartAs,
     StartFault, WipePermission,
 };
@@ -240,7 +240,7 @@ fn retry_delays_grow_and_differ_between_nodes() {
     let first = |name: &str| {
         let flow =
             ReplicaBuild::new(name, WipePermission::OwnLeftovers, vec![], ReinitOptions::default());
-        surus::pure::machine::Flow::delay(&flow, Delay::RetryDelay)
+        surus_pure::machine::Flow::delay(&flow, Delay::RetryDelay)
     };
     assert_ne!(first("n1"), first("n2"), "nodes that failed together do not retry together");
     assert_eq!(first("n1"), first("n1"));

@@ -1,7 +1,7 @@
 //! Tests strict synchronous mode: commits on a new leader wait for a standby from the start, except
 //! in a standby cluster.
-use surus::pure::cluster::state::{ClusterState, Standby};
-use surus::pure::config::{Dynamic, StandbyCluster, SynchronousMode};
+use surus_pure::cluster::state::{ClusterState, Standby};
+use surus_pure::config::{Dynamic, StandbyCluster, SynchronousMode};
 
 #[test]
 fn strict_mode_new_leader_waits_for_standby() {

@@ -1,11 +1,11 @@
 //! Tests of simulator invariants that no scenario violates. Each test forces the state that a bug
 //! would produce and checks that it is detected.
-use surus::pure::operation::{Operation, StopMode};
-use surus::pure::postgres::wal::lsn::Lsn;
-use surus::sim::check::safety::{leader_completeness, switchover};
-use surus::sim::engine::world::World;
-use surus::sim::fault::Fault;
-use surus::sim::plan::config_changes::{Mode, Settings};
+use surus_pure::operation::{Operation, StopMode};
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_sim::check::safety::{leader_completeness, switchover};
+use surus_sim::engine::world::World;
+use surus_sim::fault::Fault;
+use surus_sim::plan::config_changes::{Mode, Settings};
 
 use super::scenarios::{cluster_with_fault, run_until, step};
 

@@ -2,10 +2,10 @@
 //!
 //! `SURUS_VERBOSE=1` prints every log line of a run. A failing seed reports the violated promise,
 //! the last events and the command that reproduces it.
-use surus::sim::cli::load_plans;
-use surus::sim::plan::{Plan, PlanConstraints};
-use surus::sim::runner::run::{Failure, Summary, run};
-use surus::sim::runner::seeds;
+use surus_sim::cli::load_plans;
+use surus_sim::plan::{Plan, PlanConstraints};
+use surus_sim::runner::run::{Failure, Summary, run};
+use surus_sim::runner::seeds;
 
 /// The default seeds. Every fifth seed runs twice. Use `SURUS_SEEDS` for more.
 const SEEDS: std::ops::Range<u64> = 0..60;

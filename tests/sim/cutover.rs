@@ -1,13 +1,13 @@
 //! Restores and major upgrades in the simulator, with a crash of every member in every state.
 use std::collections::BTreeSet;
 
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::plan::{Plan, PlanConstraints};
 use surus_pure::cluster::cutover::{Cutover, Restore, Stage, Step};
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
 use surus_sim::inject::cutover::{request, restore, upgrade};
+use surus_sim::inject::inject;
 use surus_sim::plan::schedule::Schedule;
+use surus_sim::plan::{Plan, PlanConstraints};
 use surus_sim::runner::run::with_schedule;
 
 use super::scenarios::{run_until, step};

@@ -12,8 +12,8 @@ type Target = fn(&[u8]);
 type Corpus = Vec<(String, Vec<u8>)>;
 
 fn targets() -> Vec<(&'static str, Target)> {
-    let mut all: Vec<(&str, Target)> = surus::sim::fuzz::TARGETS.to_vec();
-    all.extend(surus::host::fuzz::TARGETS);
+    let mut all: Vec<(&str, Target)> = surus_sim::fuzz::TARGETS.to_vec();
+    all.extend(surus_host::fuzz::TARGETS);
     all.sort_by_key(|(name, _)| *name);
     all
 }

@@ -9,14 +9,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::json;
-use surus::pure::cluster::state::command::{Command, Outcome};
-use surus::pure::consensus::io::Input;
-use surus::pure::problem::Problem;
-use surus::sim::driver::consensus::feed;
-use surus::sim::engine::rng::Rng;
-use surus::sim::engine::world::World;
-use surus::sim::fault::Fault;
-use surus::sim::plan::Plan;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::consensus::io::Input;
+use surus_pure::problem::Problem;
+use surus_sim::driver::consensus::feed;
+use surus_sim::engine::rng::Rng;
+use surus_sim::engine::world::World;
+use surus_sim::fault::Fault;
+use surus_sim::plan::Plan;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Act {

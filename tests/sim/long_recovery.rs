@@ -1,11 +1,11 @@
 //! Scenarios in which a server needs a very long time for its recovery (promise P9).
 use serde_json::json;
-use surus::pure::flow::node::State;
-use surus::sim::engine::event::HostEvent;
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::plan::Plan;
+use surus_pure::flow::node::State;
+use surus_sim::engine::event::HostEvent;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::inject::inject;
+use surus_sim::plan::Plan;
 
 use crate::scenarios::{run_until, step};
 

@@ -1,7 +1,7 @@
 //! Runs with steps that take minutes or hours (promise P9).
-use surus::sim::plan::{Plan, PlanConstraints};
 use surus_sim::plan::long_steps::{Kind, LONG_STEP_KIND, LongStep};
 use surus_sim::plan::schedule::Schedule;
+use surus_sim::plan::{Plan, PlanConstraints};
 use surus_sim::runner::run::with_schedule;
 
 /// Runs what `surus sim --faults long_step` runs, with and without `--clustered`.

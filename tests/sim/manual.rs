@@ -2,7 +2,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use surus::sim::plan::scenario::Scenario;
+use surus_sim::plan::scenario::Scenario;
 
 use crate::long_steps::run_scenarios;
 

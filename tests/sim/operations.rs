@@ -1,9 +1,9 @@
 //! Checks the simulated operations against the same contract as the real operations.
-use surus::pure::operation::Report;
-use surus::pure::problem::Problem;
-use surus::sim::engine::world::World;
-use surus::sim::plan::Plan;
+use surus_pure::operation::Report;
 use surus_pure::operation::WorkUnit;
+use surus_pure::problem::Problem;
+use surus_sim::engine::world::World;
+use surus_sim::plan::Plan;
 
 use crate::contract::{Site, check_contract};
 

@@ -1,9 +1,9 @@
 //! Tests replay: the current code repeats the recorded decisions, and differences are reported.
 use serde_json::{Value, json};
-use surus::pure::replay::Outcome;
-use surus::pure::replay::history::History;
-use surus::sim::plan::Plan;
-use surus::sim::runner::run;
+use surus_pure::replay::Outcome;
+use surus_pure::replay::history::History;
+use surus_sim::plan::Plan;
+use surus_sim::runner::run;
 
 use crate::exhaustive::runs_all_cases;
 

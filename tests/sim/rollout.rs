@@ -1,10 +1,10 @@
 //! Tests of rolling restarts. The check I-ROL runs after every event.
-use surus::pure::cluster::rollout::{RollingRestart, Status};
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::plan::{Plan, PlanConstraints};
-use surus::sim::runner::run::run;
+use surus_pure::cluster::rollout::{RollingRestart, Status};
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::inject::inject;
+use surus_sim::plan::{Plan, PlanConstraints};
+use surus_sim::runner::run::run;
 
 use super::scenarios::{run_until, step};
 

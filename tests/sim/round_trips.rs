@@ -1,10 +1,10 @@
 //! Counts the network round trips of a switchover, on links whose delay exceeds all local work.
 use serde_json::json;
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::model::link::{FAIR, LinkProfile};
-use surus::sim::plan::Plan;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::inject::inject;
+use surus_sim::model::link::{FAIR, LinkProfile};
+use surus_sim::plan::Plan;
 
 use super::scenarios::run_until;
 

@@ -1,14 +1,14 @@
 //! Individual simulator scenarios, each with injected faults and an expected outcome.
-use surus::pure::cluster::state::command::Command;
-use surus::pure::cluster::sync::STRICT_PLACEHOLDER;
-use surus::pure::operation::{Operation, StopMode};
-use surus::sim::check::safety::{pause, switchover};
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Tag, Target};
-use surus::sim::inject::inject;
-use surus::sim::plan::Plan;
-use surus::sim::plan::config_changes::{Mode, Settings};
-use surus::sim::plan::scenario::Scenario;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
+use surus_pure::operation::{Operation, StopMode};
+use surus_sim::check::safety::{pause, switchover};
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Tag, Target};
+use surus_sim::inject::inject;
+use surus_sim::plan::Plan;
+use surus_sim::plan::config_changes::{Mode, Settings};
+use surus_sim::plan::scenario::Scenario;
 
 /// Returns a three-node cluster in which the only fault is injected after ten seconds.
 pub fn cluster_with_fault(fault: Fault) -> World {
@@ -45,7 +45,7 @@ fn failover_completes_soon_after_ttl_on_leader_power_loss() {
     let ttl = world.ctx.plan.ttl_ms;
     assert!(took < ttl + 2000, "took {took} ms with a ttl of {ttl} ms");
     run_until(&mut world, 40_000);
-    let follows = |n: &surus::sim::model::host::Host| {
+    let follows = |n: &surus_sim::model::host::Host| {
         n.at == old
             || n.at == new
             || n.postgres.server.as_ref().is_some_and(|s| s.upstream == Some(new))

@@ -1,10 +1,10 @@
 //! Tests of synchronous standbys that become unreachable or cannot be promoted for another reason.
 use serde_json::{Value, json};
-use surus::pure::cluster::state::Sync;
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::plan::Plan;
+use surus_pure::cluster::state::Sync;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::inject::inject;
+use surus_sim::plan::Plan;
 
 use super::scenarios::run_until;
 

@@ -1,10 +1,10 @@
 //! Tests at scale: many Raft log compactions, hundreds of timelines, and many members.
 use serde_json::json;
-use surus::pure::cluster::state::command::Command;
-use surus::sim::driver::consensus::propose;
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::plan::Plan;
+use surus_pure::cluster::state::command::Command;
+use surus_sim::driver::consensus::propose;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::plan::Plan;
 
 fn quiet(nodes: usize, faults: Vec<(u64, Fault)>) -> World {
     World::new(Plan { faults, heal_at: 36_000_000, ..Plan::quiet(7, nodes) })
@@ -49,7 +49,7 @@ fn cluster_is_healthy_after_three_hundred_switchovers() {
     let mut world = quiet(3, switchovers.collect());
     run_until(&mut world, 1_230_000);
     assert_eq!(world.missing(), None, "{}", world.describe_state());
-    let newest = surus::sim::engine::world::newest(&world.hosts)
+    let newest = surus_sim::engine::world::newest(&world.hosts)
         .expect("a daemon is running")
         .cluster()
         .timeline;

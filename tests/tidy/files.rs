@@ -21,7 +21,6 @@ fn source_files_have_module_comment() {
 #[test]
 fn source_files_stay_within_line_limit() {
     let mut files = rust_files();
-    files.retain(|path| !path.starts_with("src/compat/"));
     files.retain(|path| read(path).lines().count() > FILE_LINES_MAX);
     assert_none(files.iter().map(|path| format!("{path}: over {FILE_LINES_MAX} lines; split it")));
 }

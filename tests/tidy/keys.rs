@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use surus::pure::config::reload_diff::change;
-use surus::pure::config::{Config, Dynamic, Fault, read_parts, yaml_value};
+use surus_pure::config::reload_diff::change;
+use surus_pure::config::{Config, Dynamic, Fault, read_parts, yaml_value};
 
 use super::{assert_current, assert_none, read};
 

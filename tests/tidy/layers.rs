@@ -189,7 +189,7 @@ fn first(path: &str) -> &str {
 /// Returns true if `module` must not import `path`.
 fn is_forbidden(modules: &Modules, module: &str, path: &str) -> bool {
     if COMMANDS.iter().any(|(command, _)| is_within(module, command)) {
-        return !is_within(path, "compat") && !is_allowed(COMMANDS, module, path);
+        return !is_allowed(COMMANDS, module, path);
     }
     LAYERS.iter().any(|(directory, rows)| {
         let prefix = format!("{directory}/");

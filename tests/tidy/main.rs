@@ -16,7 +16,6 @@ mod links;
 mod mutations;
 #[path = "../common/prerequisite.rs"]
 mod prerequisite;
-mod public_api;
 mod routes;
 mod service;
 mod shared_state;

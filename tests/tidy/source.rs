@@ -23,7 +23,7 @@ pub struct Source {
     scope: Vec<String>,
 }
 
-/// Parses every module of the workspace except `compat`.
+/// Parses every module of the workspace.
 pub fn modules() -> Modules {
     let mut pending =
         Vec::from(["statechart", "pure", "host", "sim", "ctl", "demo", "tools"].map(String::from));
@@ -32,7 +32,7 @@ pub fn modules() -> Modules {
         let files = [".rs", "/mod.rs", "/lib.rs"].map(|suffix| format!("src/{module}{suffix}"));
         let file = files.iter().find(|file| root().join(file).exists());
         let source = parse(&module, &read(file.unwrap_or(&files[0])));
-        pending.extend(source.children.iter().filter(|it| !it.contains("/compat")).cloned());
+        pending.extend(source.children.iter().cloned());
         modules.insert(module, source);
     }
     modules

@@ -6,4 +6,4 @@ pub mod pid1;
 pub mod run;
 pub mod signals;
 pub mod startup;
-mod tasks;
+pub mod tasks;

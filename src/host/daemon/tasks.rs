@@ -31,7 +31,7 @@ pub(super) fn start_for_member(context: &Rc<NodeContext>) {
 }
 
 /// Starts the tasks of a node with PostgreSQL, after its first inspection.
-pub(super) fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
+pub fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     start::<backlog::ArchiveBacklog>(context);
     start::<cutover::CutoverDuties>(context);
     start::<cutover::follow_up::FollowUp>(context);

@@ -305,6 +305,7 @@ mod tests {
         node.context
             .server()
             .expect("the node has a server")
+            .data()
             .mark_unfinished(CLEARING)
             .expect("marked");
         clears(2).await.expect("the removal has already started, so the remainder is unusable");
@@ -357,7 +358,7 @@ mod tests {
             .await
             .expect("an operator explicitly requested a reinitialize");
         let server = node.context.server().expect("the node has a server");
-        assert_eq!(server.refuse_missing_disk(), Ok(()));
+        assert_eq!(server.data().refuse_missing_disk(), Ok(()));
     }
 
     /// An operator may restore a backup between two bootstrap attempts (P4).
@@ -372,7 +373,7 @@ mod tests {
         move_aside(&node.context, FAILED).await.expect("nothing needs to be done");
         assert!(version.exists(), "the data is adopted next");
         let server = node.context.server().expect("the node has a server");
-        server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
+        server.data().mark_unfinished("bootstrap restoring - initdb").expect("marked");
         move_aside(&node.context, FAILED).await.expect("the data is removed");
         assert!(!version.exists() && !kept("data.failed.4").exists());
     }
@@ -402,7 +403,7 @@ mod tests {
         let node = FakeNode::new("");
         let version = node.has_data();
         let server = node.context.server().expect("the node has a server");
-        server.mark_unfinished("basebackup").expect("marked");
+        server.data().mark_unfinished("basebackup").expect("marked");
         std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
         for name in ["global/pg_control", "postmaster.opts"] {
             std::fs::write(server.data_dir.join(name), "").expect("written");
@@ -421,10 +422,10 @@ mod tests {
         let clears = async || clear(&node.context, WipePermission::OwnLeftovers).await;
         clears().await.expect_err("no marker identifies the data as a build's");
         assert!(version.exists());
-        server.mark_unfinished(STARTED).expect("marked");
+        server.data().mark_unfinished(STARTED).expect("marked");
         node.context.seen.borrow_mut().local_copy.is_flushed = true;
         clears().await.expect("the build was unfinished");
-        assert_eq!((version.exists(), server.unfinished()), (false, Ok(None)));
+        assert_eq!((version.exists(), server.data().unfinished()), (false, Ok(None)));
         assert!(
             !node.context.seen.borrow().local_copy.is_flushed,
             "the next build may not be flushed"

@@ -215,13 +215,13 @@ mod tests {
         assert_eq!(run_inspection().await, (true, true, true, true));
         let is_restored = || node.context.seen.borrow().creation.is_finished;
         assert!(!is_restored());
-        server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
+        server.data().mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
         run_inspection().await;
         assert!(
             is_restored(),
             "a completed restore gets this node chosen to bootstrap the cluster"
         );
-        server.mark_finished().expect("the marker file is removed");
+        server.data().mark_finished().expect("the marker file is removed");
         run_inspection().await;
         assert!(!is_restored(), "any node may now bootstrap the cluster");
     }
@@ -232,7 +232,7 @@ mod tests {
         let node = FakeNode::new("");
         node.has_data();
         let server = node.context.server().expect("the node has a server");
-        server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
+        server.data().mark_unfinished("bootstrap restoring - initdb").expect("marked");
         std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");
         for name in ["global/pg_control", "postmaster.opts"] {
             std::fs::write(server.data_dir.join(name), "").expect("written");
@@ -240,7 +240,7 @@ mod tests {
         let restarted = Server { held: Default::default(), ..server.clone() };
         *node.context.server.borrow_mut() = Some(restarted);
         inspect_and_record(&node.context).await.expect("the inspection succeeds");
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(None));
     }
 
     /// An unknown guard's deadline is not extended, so it would fence a healthy PostgreSQL.

@@ -299,7 +299,7 @@ mod tests {
         let source = Source { member: "n2".into(), host: "127.0.0.1".into(), port: 1, slot: None };
         let report = rewind(&node.context, source).await.expect("the data is unchanged");
         assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
-        assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+        assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
         let conf = server.data_dir.join("postgresql.conf");
         assert!(conf.exists(), "pg_rewind fetches WAL with the restore_command in that file");
         let signal = server.data_dir.join("standby.signal");

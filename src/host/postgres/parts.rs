@@ -11,7 +11,7 @@ use crate::os::fs::Files;
 
 /// The processes and lock files of the server.
 #[derive(Clone, Copy)]
-pub(crate) struct Postmaster<'a> {
+pub struct Postmaster<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) run_as: Option<&'a Account>,
     pub(super) held: &'a PostmasterTracker,
@@ -19,7 +19,7 @@ pub(crate) struct Postmaster<'a> {
 
 /// The data directory as a whole: its markers, its external directories, and its removal.
 #[derive(Clone, Copy)]
-pub(crate) struct DataDir<'a> {
+pub struct DataDir<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) state_dir: &'a Path,
     pub(super) run_as: Option<&'a Account>,
@@ -28,14 +28,14 @@ pub(crate) struct DataDir<'a> {
 
 /// The WAL segments, the timeline history files and the archive status files.
 #[derive(Clone, Copy)]
-pub(crate) struct Wal<'a> {
+pub struct Wal<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) run_as: Option<&'a Account>,
 }
 
 /// The configuration files.
 #[derive(Clone, Copy)]
-pub(crate) struct Conf<'a> {
+pub struct Conf<'a> {
     pub(super) data_dir: &'a Path,
     /// The directory of the files, which may be the data directory.
     pub(super) dir: &'a Path,
@@ -45,7 +45,7 @@ pub(crate) struct Conf<'a> {
 
 /// The output of the server.
 #[derive(Clone, Copy)]
-pub(crate) struct ServerLog<'a> {
+pub struct ServerLog<'a> {
     pub(super) data_dir: &'a Path,
     pub(super) state_dir: &'a Path,
     pub(super) run_as: Option<&'a Account>,
@@ -53,25 +53,25 @@ pub(crate) struct ServerLog<'a> {
 }
 
 impl Server {
-    pub(crate) fn postmaster(&self) -> Postmaster<'_> {
+    pub fn postmaster(&self) -> Postmaster<'_> {
         self.data().postmaster()
     }
 
-    pub(crate) fn data(&self) -> DataDir<'_> {
+    pub fn data(&self) -> DataDir<'_> {
         let Server { data_dir, state_dir, held, .. } = self;
         DataDir { data_dir, state_dir, run_as: self.run_as.as_ref(), held }
     }
 
-    pub(crate) fn wal(&self) -> Wal<'_> {
+    pub fn wal(&self) -> Wal<'_> {
         Wal { data_dir: &self.data_dir, run_as: self.run_as.as_ref() }
     }
 
-    pub(crate) fn conf(&self) -> Conf<'_> {
+    pub fn conf(&self) -> Conf<'_> {
         let Server { data_dir, conf_name, .. } = self;
         Conf { data_dir, dir: self.config_dir(), conf_name, run_as: self.run_as.as_ref() }
     }
 
-    pub(crate) fn log(&self) -> ServerLog<'_> {
+    pub fn log(&self) -> ServerLog<'_> {
         let Server { data_dir, state_dir, held, .. } = self;
         ServerLog { data_dir, state_dir, run_as: self.run_as.as_ref(), held }
     }

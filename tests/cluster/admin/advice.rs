@@ -4,7 +4,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 
 use rustix::process::Signal;
 use serde_json::json;
-use surus::pure::doctor::Finding;
+use surus_pure::doctor::Finding;
 
 use self::Action::{Change, Run};
 use super::doctor::try_doctor;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use surus::pure::doctor::{Finding, Severity};
+use surus_pure::doctor::{Finding, Severity};
 
 use crate::disk::{mount_volume, run, text, unshare_mounts};
 use crate::harness::cluster::{Cluster, Spec, wait_until};

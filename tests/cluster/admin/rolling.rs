@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::json;
-use surus::host::peer::{Access, Hello, Key, Peers};
-use surus::pure::config::HostPort;
+use surus_host::peer::{Access, Hello, Key, Peers};
+use surus_pure::config::HostPort;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 

@@ -3,7 +3,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use surus::host::config::bin_dir::program_version;
+use surus_host::config::bin_dir::program_version;
 
 use super::fixture::{self, Tool, assert_no_leftovers, assert_replicas_match, ctl, progress, run};
 use super::isolation::{self, Observer};

@@ -1,11 +1,11 @@
 //! The simulated side: a three-node cluster without random faults.
 use std::collections::BTreeSet;
 
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::plan::Plan;
-use surus::sim::postgres::commits;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::inject::inject;
+use surus_sim::plan::Plan;
+use surus_sim::postgres::commits;
 
 use super::Side;
 

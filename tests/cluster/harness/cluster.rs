@@ -6,9 +6,9 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::host::config::bin_dir::program_version;
-use surus::host::os::account::Account;
-use surus::host::postgres::Server;
+use surus_host::config::bin_dir::program_version;
+use surus_host::os::account::Account;
+use surus_host::postgres::Server;
 
 pub use super::node::{Address, Node};
 use super::sql::PASSWORD;

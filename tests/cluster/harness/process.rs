@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use surus::host::os::procfs::start_ticks;
+use surus_host::os::procfs::start_ticks;
 
 /// Returns every process that has `dir` in its working directory, arguments or environment. A
 /// trailing slash distinguishes `n1` from `n10`.

@@ -3,7 +3,7 @@ use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::os::account::Account;
+use surus_host::os::account::Account;
 
 use super::origin::tool;
 use crate::admin::scripts::{lines, script, scripts};

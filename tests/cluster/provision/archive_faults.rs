@@ -3,7 +3,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use surus::pure::doctor::Finding;
+use surus_pure::doctor::Finding;
 
 use super::origin::as_postgres;
 use crate::admin::scripts::{plain_script, scripts};

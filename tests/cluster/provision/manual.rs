@@ -27,7 +27,7 @@ pub fn adapt(example: &str, substitutions: &[(&str, String)]) -> Value {
         assert!(text.contains(from), "the example has no `{from}`");
         text = text.replace(from, to);
     }
-    surus::pure::config::yaml_value(&text).expect("the example is valid YAML")
+    surus_pure::config::yaml_value(&text).expect("the example is valid YAML")
 }
 
 pub fn text(path: impl AsRef<Path>) -> String {

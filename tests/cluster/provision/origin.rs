@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use surus::host::os::account::Account;
+use surus_host::os::account::Account;
 
 use crate::harness::cluster::bin_dir;
 use crate::prerequisite::has;

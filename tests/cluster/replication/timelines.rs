@@ -3,7 +3,7 @@
 use std::fs;
 
 use serde_json::{Value, json};
-use surus::pure::postgres::wal::timeline_history;
+use surus_pure::postgres::wal::timeline_history;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::sql::PASSWORD;

@@ -136,7 +136,7 @@ fn run_checks(node: usize, at: &str, checks: &Mutex<Vec<Check>>, stop_flag: &Ato
 
 /// Raises the descriptor limit, and fails at once if this process cannot hold enough connections.
 fn raise_limit() {
-    surus::host::os::rlimit::raise_limit();
+    surus_host::os::rlimit::raise_limit();
     let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     // Only root can raise the hard limit.
     let more = Rlimit { current: Some(DESCRIPTORS), maximum: Some(DESCRIPTORS) };

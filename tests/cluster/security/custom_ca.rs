@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use surus::host::config::load_file;
-use surus::host::peer::{Access, Hello, Key, OwnKeys, PeerEvent, Peers, Pki};
-use surus::host::storage::raft_log::PrivateKey;
-use surus::pure::config::HostPort;
+use surus_host::config::load_file;
+use surus_host::peer::{Access, Hello, Key, OwnKeys, PeerEvent, Peers, Pki};
+use surus_host::storage::raft_log::PrivateKey;
+use surus_pure::config::HostPort;
 
 use super::identity::{member_record, raft_addr, run, stored_keys};
 use crate::authority::{Authority, KEY_TYPES};

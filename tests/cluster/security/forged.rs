@@ -4,11 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use rustix::process::Signal;
-use surus::host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
-use surus::host::storage::raft_log::{PrivateKey, SledLog};
-use surus::pure::config::HostPort;
-use surus::pure::consensus::lease::Nonce;
-use surus::pure::consensus::message::PeerMessage;
+use surus_host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
+use surus_host::storage::raft_log::{PrivateKey, SledLog};
+use surus_pure::config::HostPort;
+use surus_pure::consensus::lease::Nonce;
+use surus_pure::consensus::message::PeerMessage;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 

@@ -2,9 +2,9 @@
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
-use surus::host::storage::raft_log::{PrivateKey, SledLog};
-use surus::pure::config::HostPort;
+use surus_host::peer::{Access, Frame, Hello, Key, OwnKeys, Peers};
+use surus_host::storage::raft_log::{PrivateKey, SledLog};
+use surus_pure::config::HostPort;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 

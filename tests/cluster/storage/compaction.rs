@@ -2,7 +2,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use serde_json::Value;
-use surus::host::storage::raft_log::SledLog;
+use surus_host::storage::raft_log::SledLog;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::http;

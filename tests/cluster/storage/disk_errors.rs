@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use surus::pure::random;
+use surus_pure::random;
 
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::failing_disk::{FailingDisk, How};

@@ -11,8 +11,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use surus::pure::postgres::format::controldata;
-use surus::pure::random;
+use surus_pure::postgres::format::controldata;
+use surus_pure::random;
 
 use crate::disk::Loop;
 use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};

@@ -1,7 +1,7 @@
 //! The fault schedule of a run, generated in advance from one seed.
 use std::fmt;
 
-use surus::sim::engine::rng::Rng;
+use surus_sim::engine::rng::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Target {

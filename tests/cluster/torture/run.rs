@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
-use surus::pure::config::SynchronousMode;
+use surus_pure::config::SynchronousMode;
 
 use super::checker::{Mode, Report, Rules, check};
 use super::clients::{Clients, TABLES};

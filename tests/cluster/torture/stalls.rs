@@ -6,7 +6,7 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use surus::sim::engine::rng::Rng;
+use surus_sim::engine::rng::Rng;
 
 use super::cluster::{Cluster, wait_until};
 use super::inject::{FaultInjector, FaultTargets};

@@ -1,9 +1,9 @@
 //! Tests nodes that require CA-signed certificates from each other in addition to their keys.
 use std::time::Duration;
 
-use surus::host::config::{check_host, load_file};
-use surus::host::peer::{PeerEvent, Pki};
-use surus::pure::config::load;
+use surus_host::config::{check_host, load_file};
+use surus_host::peer::{PeerEvent, Pki};
+use surus_pure::config::load;
 use tempfile::TempDir;
 use tokio::time::timeout;
 

@@ -1,6 +1,6 @@
 //! Tests an authenticated member that uses more than its share of resources. The `peers`, `relay`,
 //! `keys` and `tokens` tests cover attacks without a valid key.
-use surus::host::peer::{Frame, Hello, INBOUND_MAX, PeerEvent};
+use surus_host::peer::{Frame, Hello, INBOUND_MAX, PeerEvent};
 
 use super::keys::{keys, log};
 use super::peers::{Node, hello, node_with};

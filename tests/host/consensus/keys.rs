@@ -1,10 +1,10 @@
 //! Tests peer authentication by key: another key under the same ID, a removed member, and rotation.
 use std::time::Duration;
 
-use surus::host::peer::{Frame, Hello, OwnKeys, PeerEvent};
-use surus::host::storage::raft_log::PrivateKey;
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::state::{ClusterState, Member};
+use surus_host::peer::{Frame, Hello, OwnKeys, PeerEvent};
+use surus_host::storage::raft_log::PrivateKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::state::{ClusterState, Member};
 use tokio::time::{sleep, timeout};
 
 use super::peers::{Node, hello, node_with};

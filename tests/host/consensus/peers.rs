@@ -9,8 +9,8 @@ use std::net::Ipv4Addr;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use surus::host::peer::{Access, FRAME_BYTES_MAX, Frame, Hello, Key, Keys, PeerEvent, Peers};
-use surus::pure::config::HostPort;
+use surus_host::peer::{Access, FRAME_BYTES_MAX, Frame, Hello, Key, Keys, PeerEvent, Peers};
+use surus_pure::config::HostPort;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 

@@ -9,15 +9,15 @@ use raft::eraftpb::{
     ConfChangeSingle, ConfChangeType, ConfChangeV2, Entry, EntryType, HardState, Snapshot,
 };
 use serde_json::json;
-use surus::host::storage::journal::Journal;
-use surus::host::storage::load::restored;
-use surus::host::storage::raft_log::{Identity, LogStore, LogWrite, PrivateKey, SledLog};
-use surus::pure::cluster::state::command::Command as Change;
-use surus::pure::cluster::state::{ClusterState, Initialize, Member, Sync};
-use surus::pure::consensus::io::Proposal;
-use surus::pure::consensus::membership::founding::FoundingRecord;
-use surus::pure::consensus::recovery::snapshot_file::Saved;
 use surus::tools::quorum_loss::{MACHINE, prepare};
+use surus_host::storage::journal::Journal;
+use surus_host::storage::load::restored;
+use surus_host::storage::raft_log::{Identity, LogStore, LogWrite, PrivateKey, SledLog};
+use surus_pure::cluster::state::command::Command as Change;
+use surus_pure::cluster::state::{ClusterState, Initialize, Member, Sync};
+use surus_pure::consensus::io::Proposal;
+use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::consensus::recovery::snapshot_file::Saved;
 
 use crate::failing_disk::FailingDisk;
 use crate::recover::configure;

@@ -2,8 +2,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use surus::host::peer::{Frame, PeerEvent, Tls};
-use surus::pure::config::HostPort;
+use surus_host::peer::{Frame, PeerEvent, Tls};
+use surus_pure::config::HostPort;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;

@@ -2,12 +2,12 @@
 //! each invalid token is rejected with a reason.
 use std::time::Duration;
 
-use surus::host::os::clock;
-use surus::host::peer::{Access, Frame, Hello, OwnKeys, PeerEvent, Peers};
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
-use surus::pure::cluster::state::ClusterState;
-use surus::pure::config::JoinToken;
+use surus_host::os::clock;
+use surus_host::peer::{Access, Frame, Hello, OwnKeys, PeerEvent, Peers};
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::membership::tokens::{IssuedToken, TokenRole};
+use surus_pure::cluster::state::ClusterState;
+use surus_pure::config::JoinToken;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 use tokio::time::timeout;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use surus::host::os::clock;
+use surus_host::os::clock;
 use tempfile::TempDir;
 use tokio::time::sleep;
 

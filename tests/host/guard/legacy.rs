@@ -5,8 +5,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 
 use rustix::fs::{MemfdFlags, memfd_create};
-use surus::host::guard::orphans::kill_orphaned_guards;
-use surus::pure::guard::Grant;
+use surus_host::guard::orphans::kill_orphaned_guards;
+use surus_pure::guard::Grant;
 
 use super::*;
 use crate::golden::sample;

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Instant;
 
 use rustix::process::{Pid, Signal, getsid};
-use surus::host::guard::Guard;
-use surus::host::os::clock;
+use surus_host::guard::Guard;
+use surus_host::os::clock;
 use tokio::time::sleep;
 
 use harness::{
@@ -178,7 +178,7 @@ fn daemon() {
         guard.set_deadline(3, clock::now() + LEASE_MS);
         std::thread::sleep(ms(20));
     }
-    guard.set_deadline(3, surus::pure::cluster::NEVER);
+    guard.set_deadline(3, surus_pure::cluster::NEVER);
     guard.wait_for_ack().expect("the guard responds");
     fs::write(home.join("paused"), "").expect("the file is writable");
     loop {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
-use surus::host::guard::Guard;
+use surus_host::guard::Guard;
 use tokio::time::sleep;
 
 use super::harness::{

@@ -1,5 +1,5 @@
 //! Tests orphaned guards of nodes that no longer exist.
-use surus::host::guard::orphans;
+use surus_host::guard::orphans;
 
 use super::harness::{TestDir, fake_server, until};
 use super::*;

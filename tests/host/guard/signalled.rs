@@ -3,8 +3,8 @@ use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
-use surus::pure::cluster::NEVER;
-use surus::pure::doctor::GuardFacts;
+use surus_pure::cluster::NEVER;
+use surus_pure::doctor::GuardFacts;
 
 use super::*;
 

@@ -2,11 +2,11 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use surus::host::os::private_file;
-use surus::host::postgres::Server;
-use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::wal::archive_pending::Originals;
-use surus::pure::problem::{Problem, ResultExt};
+use surus_host::os::private_file;
+use surus_host::postgres::Server;
+use surus_host::postgres::conf::files::{ConfFiles, Signal};
+use surus_host::postgres::wal::archive_pending::Originals;
+use surus_pure::problem::{Problem, ResultExt};
 
 /// The state to compare, keyed by name: the contents of files, or values derived from them.
 pub type Parts = BTreeMap<String, String>;
@@ -74,14 +74,14 @@ const RESTORED: Operation = Operation {
 /// The marker for unfinished work is stored in two locations, so only the value read from them is
 /// compared.
 const MARK_UNFINISHED: Operation = Operation {
-    prepare: |server| server.mark_unfinished("copy").expect("marked"),
-    run: |server| server.mark_unfinished("move-aside failed /data"),
+    prepare: |server| server.data().mark_unfinished("copy").expect("marked"),
+    run: |server| server.data().mark_unfinished("move-aside failed /data"),
     parts: mark,
 };
 
 const MARK_FINISHED: Operation = Operation {
-    prepare: |server| server.mark_unfinished("copy").expect("marked"),
-    run: |server| server.mark_finished(),
+    prepare: |server| server.data().mark_unfinished("copy").expect("marked"),
+    run: |server| server.data().mark_finished(),
     parts: mark,
 };
 
@@ -96,7 +96,7 @@ const REMOVAL: Operation = Operation {
     parts: |server| {
         let mut parts = files(server);
         parts.retain(|name, _| name.starts_with("data/"));
-        if parts.len() == 1 && server.unfinished() == Ok(None) {
+        if parts.len() == 1 && server.data().unfinished() == Ok(None) {
             parts.insert("half of it counts as a cluster".into(), String::new());
         }
         parts
@@ -146,7 +146,7 @@ pub const MOVE_OF_ENTRIES: Operation = Operation {
         fs::create_dir_all(inside).expect("mkdir");
         put(server, "PG_VERSION", "15\n");
         let mark = format!("move-aside failed {}", server.data_dir.display());
-        server.mark_unfinished(&mark).expect("marked");
+        server.data().mark_unfinished(&mark).expect("marked");
     },
     run: MOVE.run,
     parts: files,
@@ -174,7 +174,7 @@ fn block_on<T>(work: impl Future<Output = T>) -> T {
 }
 
 fn mark(server: &Server) -> Parts {
-    let mark = server.unfinished().expect("the marker is readable");
+    let mark = server.data().unfinished().expect("the marker is readable");
     mark.map(|mark| (String::from("mark"), mark)).into_iter().collect()
 }
 

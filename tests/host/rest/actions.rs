@@ -1,20 +1,20 @@
 //! Tests the checks before a switchover, failover, reinitialization or conditional restart.
 use serde_json::{Value, json};
-use surus::pure::cluster::facts::Phase;
-use surus::pure::cluster::facts::sql::Slot;
-use surus::pure::cluster::failover::eligibility::{Candidate, Election};
-use surus::pure::cluster::failover::rank::rank;
-use surus::pure::cluster::state::{Decision, FailoverRequest, Failsafe, Pause, Standby};
-use surus::pure::config::{Dynamic, SynchronousMode};
-use surus::pure::patroni::Answer;
-use surus::pure::patroni::admin::pause::leader_that_is_down;
-use surus::pure::patroni::admin::reinit::{self, Reinit};
-use surus::pure::patroni::admin::restart::{self, Restart};
-use surus::pure::patroni::admin::switchover::{self, Accepted, Action, check, outcome};
-use surus::pure::postgres::state::PgState;
-use surus::pure::postgres::wal::lsn::Lsn;
-use surus::pure::view::PeerView;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::facts::sql::Slot;
+use surus_pure::cluster::failover::eligibility::{Candidate, Election};
+use surus_pure::cluster::failover::rank::rank;
+use surus_pure::cluster::state::{Decision, FailoverRequest, Failsafe, Pause, Standby};
+use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::patroni::Answer;
+use surus_pure::patroni::admin::pause::leader_that_is_down;
+use surus_pure::patroni::admin::reinit::{self, Reinit};
+use surus_pure::patroni::admin::restart::{self, Restart};
+use surus_pure::patroni::admin::switchover::{self, Accepted, Action, check, outcome};
 use surus_pure::patroni::standby_cluster;
+use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::view::PeerView;
 
 use super::node::{LEADER_LSN, Node, leader, replica};
 
@@ -222,7 +222,7 @@ fn switchover_outcome_is_derived_from_cluster_state() {
             None => view.cluster.lease = None,
             Some(holder) => {
                 let lease = leader().view.cluster.lease.expect("a lease");
-                view.cluster.lease = Some(surus::pure::cluster::state::Lease { holder, ..lease });
+                view.cluster.lease = Some(surus_pure::cluster::state::Lease { holder, ..lease });
             }
         }
         outcome(&view, &accepted, Some("pg0"), settled)

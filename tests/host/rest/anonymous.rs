@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::pure::config::{Credentials, Dynamic, Secret, ServerTls, load};
+use surus_pure::config::{Credentials, Dynamic, Secret, ServerTls, load};
 
 use super::live::Live;
 use super::node::{LOGIN, leader};
@@ -209,8 +209,8 @@ fn reading_config_without_secrets_ignores_wrong_password() {
 /// Spec: SEC-26, SEC-34.
 #[test]
 fn secrets_and_weak_password_findings_require_admin_role() {
-    use surus::pure::config::{RestRole, RestUser};
-    use surus::pure::patroni::auth::basic;
+    use surus_pure::config::{RestRole, RestUser};
+    use surus_pure::patroni::auth::basic;
     let mut node = leader();
     let roles = [RestRole::Viewer, RestRole::Operator, RestRole::Admin];
     let user = |role: RestRole| {
@@ -266,7 +266,7 @@ fn request_with_foreign_host_header_reads_no_secrets() {
 /// Spec: SEC-26.
 #[test]
 fn rest_users_are_limited_by_role() {
-    use surus::pure::config::{RestRole, RestUser};
+    use surus_pure::config::{RestRole, RestUser};
     let mut node = leader();
     let user = |name: &str, role| RestUser {
         login: Credentials { username: name.into(), password: Some(Secret("secret".into())) },

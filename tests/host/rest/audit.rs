@@ -5,9 +5,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::pure::cluster::state::events::Event;
-use surus::pure::cluster::state::{Decision, HistoryRow};
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::cluster::state::events::Event;
+use surus_pure::cluster::state::{Decision, HistoryRow};
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use super::live::Live;
 use super::node::{LOGIN, leader};
@@ -128,7 +128,7 @@ fn events_are_listed_once_in_chronological_order() {
     node.view.cluster.history = vec![promoted(1), promoted(9)];
     node.view.cluster.decisions = vec![chosen];
     node.view.cluster.events = vec![Event { at: at(5), ..Event::default() }.into()];
-    let summary = surus::pure::patroni::events::body(&node.snapshot());
+    let summary = surus_pure::patroni::events::body(&node.snapshot());
     let summary = summary.as_array().into_iter().flatten().map(|event| event["at"].clone());
     assert_eq!(summary.collect::<Vec<_>>(), [1, 5, 8].map(at));
 }

@@ -1,14 +1,14 @@
 //! Compares response bodies byte for byte with Patroni's responses.
 use serde_json::{Value, json};
-use surus::pure::cluster::facts::sql::Slot;
-use surus::pure::cluster::state::{FailoverRequest, Failsafe, HistoryRow, Initialize};
-use surus::pure::config::{Dynamic, SynchronousMode};
-use surus::pure::dump::assemble;
-use surus::pure::patroni::format::python_json::dumps;
-use surus::pure::patroni::{cluster, keys, metrics, status};
-use surus::pure::postgres::state::{PgState, Role};
-use surus::pure::postgres::wal::lsn::Lsn;
-use surus::pure::view::{Promises, WatchdogView};
+use surus_pure::cluster::facts::sql::Slot;
+use surus_pure::cluster::state::{FailoverRequest, Failsafe, HistoryRow, Initialize};
+use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::dump::assemble;
+use surus_pure::patroni::format::python_json::dumps;
+use surus_pure::patroni::{cluster, keys, metrics, status};
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::view::{Promises, WatchdogView};
 
 use super::metrics::metric;
 use super::node::{LEADER_LSN, NOW, Node, leader, replica};

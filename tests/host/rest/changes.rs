@@ -4,9 +4,9 @@ use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surus::pure::cluster::facts::BuildProgress;
-use surus::pure::cluster::state::FailoverRequest;
-use surus::pure::config::load;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::cluster::state::FailoverRequest;
+use surus_pure::config::load;
 
 use super::live::Live;
 use super::node::{LOGIN, leader, replica};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
-use surus::pure::config::{Dynamic, ServerTls};
+use surus_pure::config::{Dynamic, ServerTls};
 
 use super::live::Live;
 use super::node::leader;
@@ -287,7 +287,7 @@ fn validate_prints_merged_config_without_secrets() {
     command.args(["validate", "-i", "--print"]).arg(temp_dir.path()).env("PATRONI_SCOPE", "b");
     let result = command.output().expect("the command runs");
     let printed =
-        surus::pure::config::yaml_value(&text(&result.stdout)).expect("stdout contains only YAML");
+        surus_pure::config::yaml_value(&text(&result.stdout)).expect("stdout contains only YAML");
     let raft = json!({"data_dir": data, "password": "<secret>", "self_addr": "127.0.0.1:2380"});
     assert_eq!((&printed["scope"], &printed["raft"]), (&json!("b"), &raft), "{result:?}");
     assert!(text(&result.stderr).contains("warning: "), "{result:?}");

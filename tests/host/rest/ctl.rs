@@ -2,7 +2,7 @@
 use std::ffi::OsString;
 
 use serde_json::json;
-use surus::pure::cluster::state::FailoverRequest;
+use surus_pure::cluster::state::FailoverRequest;
 
 use super::live::Live;
 use super::node::leader;

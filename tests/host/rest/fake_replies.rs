@@ -3,12 +3,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
-use surus::host::rest::handle::Request;
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::state::command::{Command, Outcome};
-use surus::pure::postgres::state::PgState;
-use surus::pure::problem::Problem;
-use surus::pure::view::View;
+use surus_host::rest::handle::Request;
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::postgres::state::PgState;
+use surus_pure::problem::Problem;
+use surus_pure::view::View;
 use tokio::sync::{mpsc, watch};
 
 /// Runs the fake node, which records and accepts or rejects each request, and performs switchovers.

@@ -1,13 +1,13 @@
 //! Tests the health check matrix, which has one row per node state and one column per path.
 use serde_json::json;
-use surus::pure::cluster::NEVER;
-use surus::pure::cluster::facts::Phase;
-use surus::pure::cluster::facts::sql::SqlFailure;
-use surus::pure::cluster::state::{Lease, Pause, Purpose};
-use surus::pure::config::SynchronousMode;
-use surus::pure::patroni::health::{self, probe};
-use surus::pure::postgres::state::{PgState, Role};
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::cluster::NEVER;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::facts::sql::SqlFailure;
+use surus_pure::cluster::state::{Lease, Pause, Purpose};
+use surus_pure::config::SynchronousMode;
+use surus_pure::patroni::health::{self, probe};
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use super::node::{LEADER_LSN, NOW, Node, leader, replica};
 

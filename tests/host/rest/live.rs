@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use surus::host::rest::handle::Handle;
-use surus::pure::cluster::state::command::Outcome;
-use surus::pure::postgres::state::PgState;
+use surus_host::rest::handle::Handle;
+use surus_pure::cluster::state::command::Outcome;
 use surus_pure::config::NodeConfig;
+use surus_pure::postgres::state::PgState;
 use tokio::sync::{mpsc, watch};
 
 use super::fake_replies::answer;
@@ -53,7 +53,7 @@ impl Live {
         node.config.restapi.listen.port = port;
         node.config.restapi.connect_address.port = port;
         // The fixture uses a fixed time. Shift it to the real clock, or every view would be stale.
-        let now = surus::host::os::clock::now();
+        let now = surus_host::os::clock::now();
         node.view.now = now;
         node.view.raft.quorum_at = now;
         node.view.lease.deadline = node.view.lease.deadline.map(|_| now + lease_ms);
@@ -79,7 +79,7 @@ impl Live {
                 actix_rt::spawn(answer(queue, (view, outcome), record));
                 let server = match config {
                     Some(config) => surus_host::rest::serve_node(handle, config),
-                    None => surus::host::rest::serve(handle).await,
+                    None => surus_host::rest::serve(handle).await,
                 };
                 let server = actix_rt::spawn(server.expect("the port is free"));
                 ready.send(()).expect("the test is waiting");
@@ -214,7 +214,7 @@ fn dump_needs_no_response_from_node() {
     let dump: Value = serde_json::from_str(&live.get("/dump").2).expect("JSON");
     assert_eq!((&dump["schema"], &dump["raft"]["commit"]), (&json!(1), &json!(42)));
     assert_eq!(dump["verdict"]["writable"], "pg0");
-    let text = surus::pure::dump::text::text(&dump);
+    let text = surus_pure::dump::text::text(&dump);
     assert!(text.starts_with("pg0 is writable (this node, epoch 1, lease "), "{text}");
     assert!(text.contains("replicas streaming: 2 of 2"), "{text}");
 }
@@ -247,7 +247,7 @@ fn port_in_use_returns_descriptive_error() {
             dynamic: watch::channel(Arc::new(node.dynamic)).1,
             requests: mpsc::channel(1).0,
         };
-        surus::host::rest::serve(handle).await.err().expect("the port is in use").to_string()
+        surus_host::rest::serve(handle).await.err().expect("the port is in use").to_string()
     });
     let start = format!("could not listen on 127.0.0.1:{} (restapi.listen): ", live.port);
     assert!(error.starts_with(&start), "{error}");

@@ -1,15 +1,15 @@
 //! `GET /metrics`.
 use serde_json::{Value, json};
-use surus::pure::cluster::facts::BuildProgress;
-use surus::pure::cluster::facts::sql::Slot;
-use surus::pure::cluster::failover::data_loss::{Found, Loss};
-use surus::pure::cluster::failover::phases::{LeaderChange, Phases};
-use surus::pure::cluster::state::Pause;
-use surus::pure::config::{Dynamic, ServerTls, SynchronousMode};
-use surus::pure::patroni::{cluster, events, metrics};
-use surus::pure::postgres::state::PgState;
-use surus::pure::postgres::wal::lsn::Lsn;
-use surus::pure::postgres::wal::timeline_history::Switch;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::cluster::facts::sql::Slot;
+use surus_pure::cluster::failover::data_loss::{Found, Loss};
+use surus_pure::cluster::failover::phases::{LeaderChange, Phases};
+use surus_pure::cluster::state::Pause;
+use surus_pure::config::{Dynamic, ServerTls, SynchronousMode};
+use surus_pure::patroni::{cluster, events, metrics};
+use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history::Switch;
 
 use super::node::{Node, leader, replica};
 

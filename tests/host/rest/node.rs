@@ -2,18 +2,18 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use surus::pure::cluster::facts::Phase;
-use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
-use surus::pure::cluster::facts::{DataDirectory, Facts};
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
-use surus::pure::config::{
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
+use surus_pure::cluster::facts::{DataDirectory, Facts};
+use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose, Sync};
+use surus_pure::config::{
     Config, Credentials, Ctl, Dynamic, HostPort, Log, PostgresSettings, Raft, RestApi, Secret,
     StandbyCluster, SynchronousMode, Tags, Watchdog,
 };
-use surus::pure::patroni::snapshot::Snapshot;
-use surus::pure::postgres::state::{PgState, Role};
-use surus::pure::postgres::wal::lsn::Lsn;
-use surus::pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};
+use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::postgres::state::{PgState, Role};
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};
 
 /// The boot clock time used throughout the fixture.
 pub const NOW: u64 = 1_000_000;

@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use surus::pure::cluster::failover::phases::{LeaderChange, Phases};
-use surus::pure::patroni::metrics;
+use surus_pure::cluster::failover::phases::{LeaderChange, Phases};
+use surus_pure::patroni::metrics;
 use surus_pure::patroni::metrics::storage::{self, DirectorySpace};
 
 use super::node::replica;

@@ -1,10 +1,10 @@
 //! Tests commands that go through the Raft log: the response to the operator when a command is
 //! rejected and when it completes.
 use serde_json::{Value, json};
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
-use surus::pure::cluster::state::{FailoverRequest, Pause};
-use surus::pure::view::PeerView;
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::membership::tokens::{IssuedToken, TokenRole};
+use surus_pure::cluster::state::{FailoverRequest, Pause};
+use surus_pure::view::PeerView;
 
 use super::live::Live;
 use super::node::{Node, leader, replica};

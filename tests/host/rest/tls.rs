@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
-use surus::pure::config::{Credentials, RestRole, RestUser, Secret, ServerTls, VerifyClient};
+use surus_pure::config::{Credentials, RestRole, RestUser, Secret, ServerTls, VerifyClient};
 
 use super::live::Live;
 use super::node::{leader, replica};

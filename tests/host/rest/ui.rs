@@ -4,8 +4,8 @@ use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use surus::pure::config::Secret;
-use surus::pure::view::{MachineView, TransitionView};
+use surus_pure::config::Secret;
+use surus_pure::view::{MachineView, TransitionView};
 
 use super::live::Live;
 use super::node::{LOGIN, Node, leader, replica};

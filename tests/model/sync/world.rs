@@ -1,12 +1,12 @@
 //! The state of the synchronous replication model, including the leader's view of it.
 use std::collections::BTreeMap;
 
-use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
-use surus::pure::cluster::facts::{DataDirectory, Facts};
-use surus::pure::cluster::state::Sync;
-use surus::pure::postgres::guc::sync_standby_names;
-use surus::pure::postgres::state::{PgState, Role as PgRole};
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
+use surus_pure::cluster::facts::{DataDirectory, Facts};
+use surus_pure::cluster::state::Sync;
+use surus_pure::postgres::guc::sync_standby_names;
+use surus_pure::postgres::state::{PgState, Role as PgRole};
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use super::super::log::Log;
 

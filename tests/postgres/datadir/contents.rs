@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal as Unix;
-use surus::host::postgres::Server;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::provision::basebackup::Remote;
-use surus::host::postgres::replication::status::Monitor;
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::facts::sql::SqlFacts;
-use surus::pure::cluster::slots::Step;
-use surus::pure::config::Decoding;
-use surus::pure::operation::StopMode;
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_host::postgres::Server;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::provision::basebackup::Remote;
+use surus_host::postgres::replication::status::Monitor;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::slots::Step;
+use surus_pure::config::Decoding;
+use surus_pure::operation::StopMode;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use crate::disk::{run, text};
 use crate::harness::*;
@@ -67,7 +67,7 @@ async fn foreign_data_is_not_cleared() {
     own(&server, &server.data_dir);
     let error = server.clear_data_directory().await.expect_err("refused");
     assert!(error.says("do not belong to PostgreSQL"), "{error}");
-    server.mark_unfinished("method").expect("marked");
+    server.data().mark_unfinished("method").expect("marked");
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Incomplete);
     server.clear_data_directory().await.expect("an unfinished copy may be cleared");
     assert_eq!(server.inspect().await.expect("look").data, DataDirectory::Empty);
@@ -240,7 +240,7 @@ async fn role_creation_is_idempotent_and_post_bootstrap_script_runs() {
     let mut reserved = roles();
     reserved.iter_mut().for_each(|role| role.name.insert_str(0, "pg_"));
     server.create_roles(&reserved).await.expect_err("PostgreSQL reserves these role names");
-    let log = || std::fs::read_to_string(server.log_path()).expect("read the server log");
+    let log = || std::fs::read_to_string(server.log().log_path()).expect("read the server log");
     assert!(!log().contains("SCRAM") && !log().contains("secret"), "{}", log());
     sql(&server, "ALTER DATABASE postgres SET default_transaction_read_only TO on").await;
     let script = fixture.dir.path().join("post.sh");
@@ -387,7 +387,7 @@ async fn move_aside_on_mount_point_moves_contents() {
     std::fs::create_dir(&target).expect("mkdir");
     own(&server, &target);
     let marker = format!("move-aside second {}", server.data_dir.display());
-    server.mark_unfinished(&marker).expect("marked");
+    server.data().mark_unfinished(&marker).expect("marked");
     std::fs::rename(server.data_dir.join("global"), target.join("global")).expect("moved");
     server.clear_data_directory().await.expect("finished");
     assert!(target.join("global/pg_control").exists() && target.join("PG_VERSION").exists());
@@ -410,7 +410,7 @@ async fn data_moved_aside_within_data_directory_is_not_removed_or_copied() {
     for _ in 0..2 {
         server.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
         server.start(&files(&server, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
-        server.mark_finished().expect("whole");
+        server.data().mark_finished().expect("whole");
         if server.moved_aside_count("diverged") == 0 {
             server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
             server.move_aside("diverged").await.expect("moved");
@@ -430,7 +430,7 @@ async fn data_moved_aside_within_data_directory_is_not_removed_or_copied() {
     let refused =
         server.rewind(&remote(&primary, "rewinder"), &[], LONG).await.expect_err("refused");
     assert!(refused.says("data.diverged was moved aside"), "{refused}");
-    assert_eq!((server.moved_aside_count("diverged"), server.unfinished()), (1, Ok(None)));
+    assert_eq!((server.moved_aside_count("diverged"), server.data().unfinished()), (1, Ok(None)));
 }
 
 /// Otherwise, with `waldir`, every later base backup would find the WAL directory non-empty.

@@ -2,10 +2,10 @@
 //! environment variables, applications that use every connection, and an ever-growing log file.
 use std::io::Write;
 
-use surus::host::postgres::client::session::Session;
-use surus::host::postgres::conf::files::{ConfFiles, Signal};
-use surus::host::postgres::postmaster::start::Ready;
-use surus::pure::operation::StopMode;
+use surus_host::postgres::client::session::Session;
+use surus_host::postgres::conf::files::{ConfFiles, Signal};
+use surus_host::postgres::postmaster::start::Ready;
+use surus_pure::operation::StopMode;
 
 use crate::harness::*;
 use crate::provision::rewind::replace_pg_rewind;
@@ -134,7 +134,7 @@ async fn large_log_of_running_server_is_rotated() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.primary("one").await;
     server.truncate_log().expect("nothing to do");
-    let log = server.log_path();
+    let log = server.log().log_path();
     let older = log.with_extension("log.1");
     assert!(!older.exists());
     let mut file =
@@ -164,5 +164,5 @@ async fn rewind_does_not_wait_for_hung_archive() {
     replace_pg_rewind(&mut server, "sh -c 'sleep 300; true'");
     let result = server.rewind(&remote(&server, "rewinder"), &[], LONG / 30).await;
     assert!(result.expect_err("the rewind times out").says("restore_command did not finish"));
-    assert_eq!(server.unfinished().expect("read the marker"), None, "nothing was changed");
+    assert_eq!(server.data().unfinished().expect("read the marker"), None, "nothing was changed");
 }

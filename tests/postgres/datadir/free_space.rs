@@ -2,13 +2,13 @@
 use std::fs;
 use std::path::Path;
 
-use surus::host::node::provision::free_space;
-use surus::host::postgres::Server;
-use surus::host::postgres::datadir::free_space::size_of;
-use surus::host::postgres::wal::archive_pending::Originals;
-use surus::host::postgres::wal::prune::retained_wal_bytes;
-use surus::pure::flow::node::State;
-use surus::pure::operation::Operation;
+use surus_host::node::provision::free_space;
+use surus_host::postgres::Server;
+use surus_host::postgres::datadir::free_space::size_of;
+use surus_host::postgres::wal::archive_pending::Originals;
+use surus_host::postgres::wal::prune::retained_wal_bytes;
+use surus_pure::flow::node::State;
+use surus_pure::operation::Operation;
 
 use crate::contract::Site;
 use crate::datadir::contents::Mount;
@@ -75,11 +75,11 @@ async fn pending_wal_without_space_for_copy_is_moved_or_left() {
     let refused =
         server.preserve_unarchived(&files, Originals::Stay).await.expect_err("70 MB left");
     assert!(refused.says("70 MB available, 94 MB required"), "{refused}");
-    assert!(ready.exists() && !server.unarchived_dir().exists());
+    assert!(ready.exists() && !server.wal().unarchived_dir().exists());
     let kept = server.preserve_unarchived(&files, Originals::Go).await.expect("moved");
     assert_eq!(fs::metadata(kept.join(&name)).expect("there").len(), 30 * MB);
     assert!(!wal.join(&name).exists() && !ready.exists());
-    assert_eq!(server.unfinished(), Ok(Some("clear".into())));
+    assert_eq!(server.data().unfinished(), Ok(Some("clear".into())));
 }
 
 #[tokio::test]
@@ -106,9 +106,9 @@ async fn node_checks_free_space_before_repairing_data() {
     let copy = async || free_space::for_copy(&daemon.0, &server, None).await.is_ok();
     assert!(copy().await);
     for kept in ["rewind", "bootstrap restored 0123abcd backup"] {
-        server.mark_unfinished(kept).expect("marked");
+        server.data().mark_unfinished(kept).expect("marked");
         assert!(!copy().await, "{kept}");
-        server.mark_finished().expect("unmarked");
+        server.data().mark_finished().expect("unmarked");
     }
     assert!(free_space::for_copy_keeping_data(&daemon.0, &server).await.is_err());
     let rewind = async || free_space::for_rewind(&daemon.0, &server).await.is_ok();

@@ -5,8 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use surus::host::postgres::Server;
-use surus::pure::cluster::facts::DataDirectory;
+use surus_host::postgres::Server;
+use surus_pure::cluster::facts::DataDirectory;
 
 use crate::failing_disk::{ALL_FAILURE_MODES, FailingDisk, How};
 use crate::harness::*;
@@ -64,7 +64,7 @@ fn relocated(server: &Server, home: &Path) -> Server {
 fn finisher() {
     let Some(home) = std::env::var_os(FINISHED).map(PathBuf::from) else { return };
     let mut fixture = Fixture::new().expect("PostgreSQL is installed");
-    relocated(&fixture.server("one"), &home).mark_finished().expect("removed");
+    relocated(&fixture.server("one"), &home).data().mark_finished().expect("removed");
 }
 
 /// Otherwise a power failure could restore the marker, and valid data would count as incomplete.
@@ -73,7 +73,7 @@ fn marker_removal_is_durable() {
     let Some(mut fixture) = Fixture::new() else { return };
     let disk = FailingDisk::make(fixture.dir.path());
     let server = fixture.server("one");
-    server.mark_unfinished("bootstrap").expect("marked");
+    server.data().mark_unfinished("bootstrap").expect("marked");
     disk.fail_call(0, How::Fails);
     let finisher = Command::new(std::env::current_exe().expect("the test executable has a path"))
         .args(["datadir::move_aside::finisher", "--exact", "--ignored"])
@@ -82,7 +82,7 @@ fn marker_removal_is_durable() {
         .stdout(Stdio::null())
         .status();
     assert!(finisher.expect("the helper process exits").success());
-    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(server.data().unfinished(), Ok(None));
     assert_eq!(
         disk.call_count(),
         3,
@@ -96,7 +96,7 @@ fn marker_removal_is_durable() {
 fn beginner() {
     let Some(home) = std::env::var_os(BEGUN).map(PathBuf::from) else { return };
     let mut fixture = Fixture::new().expect("PostgreSQL is installed");
-    relocated(&fixture.server("one"), &home).mark_unfinished("rewind").expect("marked");
+    relocated(&fixture.server("one"), &home).data().mark_unfinished("rewind").expect("marked");
 }
 
 /// Otherwise a power failure could lose the marker, and partly rewound data would count as valid.
@@ -113,7 +113,7 @@ fn marker_creation_is_durable() {
         .stdout(Stdio::null())
         .status();
     assert!(beginner.expect("the helper process exits").success());
-    assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
+    assert_eq!(server.data().unfinished(), Ok(Some("rewind".into())));
     // The six calls: create, write, chmod and fsync a temporary file; rename it; fsync the rename.
     assert_eq!(disk.call_count(), 6);
 }

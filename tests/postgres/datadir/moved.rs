@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use rustix::process::{Resource, Rlimit, Signal as Unix, getrlimit, setrlimit};
-use surus::host::postgres::Server;
-use surus::host::postgres::conf::files::Signal;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::postmaster::stop::StoppedBy;
-use surus::host::postgres::process::pidfd::{PostmasterTracker, ProcessHandle};
-use surus::pure::operation::StopMode;
+use surus_host::postgres::Server;
+use surus_host::postgres::conf::files::Signal;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::postmaster::stop::StoppedBy;
+use surus_host::postgres::process::pidfd::{PostmasterTracker, ProcessHandle};
+use surus_pure::operation::StopMode;
 
 use super::contents::Mount;
 use crate::disk::{run, text};
@@ -18,7 +18,7 @@ use crate::harness::{Fixture, LONG, files, kill, no_sync, own};
 
 /// Returns the PIDs of the running postmaster and its children.
 fn server_pids(server: &Server) -> Vec<i32> {
-    let found = server.presence().expect("scan for processes");
+    let found = server.postmaster().presence().expect("scan for processes");
     let all: Vec<i32> = found.postmaster.into_iter().chain(found.others).collect();
     assert!(all.len() >= 4, "{all:?}");
     all
@@ -37,13 +37,16 @@ fn move_data_dir(server: &Server) -> PathBuf {
 
 /// Asserts that the server counts as running until it is stopped, and that stopping it succeeds.
 async fn assert_detected_and_stopped(server: &Server, running: &[i32]) {
-    assert_eq!(server.presence().expect("scan for processes").postmaster, Some(running[0]));
+    assert_eq!(
+        server.postmaster().presence().expect("scan for processes").postmaster,
+        Some(running[0])
+    );
     assert_eq!(server.cannot_write().await, Ok(false), "a running server is treated as writable");
     let stopped = server.stop(StopMode::Fast, Some(LONG)).await.expect("the server stops");
     assert_eq!(stopped.by, StoppedBy::Fast);
     assert_eq!(alive(running), Vec::<i32>::new());
     assert_eq!(server.cannot_write().await, Ok(true));
-    assert_eq!(server.presence(), Ok(Default::default()));
+    assert_eq!(server.postmaster().presence(), Ok(Default::default()));
 }
 
 #[tokio::test]
@@ -149,7 +152,7 @@ async fn server_is_not_treated_as_stopped_without_file_descriptors() {
     for left in 0..3 {
         let taken = exhaust_descriptors(left);
         for server in [&server, &untracked] {
-            let observed = server.presence();
+            let observed = server.postmaster().presence();
             let none_found = observed.as_ref().is_ok_and(|observed| observed.postmaster.is_none());
             assert!(!none_found, "{left} left: {observed:?}");
             assert_ne!(server.cannot_write().await, Ok(true), "{left} left");
@@ -195,7 +198,7 @@ async fn lock_file_with_reused_pid_does_not_block_start() {
     fs::create_dir(&home).expect("made");
     fs::write(home.join("postmaster.held"), format!("{} 1 x", other.id())).expect("written");
     let server = Server { held: PostmasterTracker::with_state_dir(&home), ..server };
-    assert_eq!(server.presence(), Ok(Default::default()));
+    assert_eq!(server.postmaster().presence(), Ok(Default::default()));
     server.stop(StopMode::Fast, None).await.expect("there is nothing to stop");
     server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
     assert_eq!(

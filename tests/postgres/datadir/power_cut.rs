@@ -2,9 +2,9 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use surus::host::postgres::datadir::bootstrap_marker::Phase;
-use surus::host::postgres::wal::archive_pending::Originals;
-use surus::pure::config::CustomMethod;
+use surus_host::postgres::datadir::bootstrap_marker::Phase;
+use surus_host::postgres::wal::archive_pending::Originals;
+use surus_pure::config::CustomMethod;
 
 use crate::disk::{create_data_dir, disk_with_power, large_disk_with_power};
 use crate::harness::*;
@@ -24,7 +24,7 @@ async fn finished_restore_survives_power_failure() {
     server.custom_bootstrap(&method, "demo").await.expect("the restore succeeds");
     disk.cut_power().expect("cut the power");
     disk.restore_power().expect("no process is using the disk");
-    let marker = server.bootstrap_marker().expect("read the marker");
+    let marker = server.data().bootstrap_marker().expect("read the marker");
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
     let version = std::fs::read_to_string(server.data_dir.join("PG_VERSION"));
     assert_eq!(version.expect("the file exists"), "15\n");
@@ -106,7 +106,7 @@ async fn rewound_data_survives_power_failure() {
     server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect("the rewind succeeds");
     disk.cut_power().expect("cut the power");
     disk.restore_power().expect("no process is using the disk");
-    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(server.data().unfinished(), Ok(None));
     let copied = fs::read_to_string(server.data_dir.join("copied"));
     assert_eq!(copied.expect("the file exists"), "new\n");
 }
@@ -129,6 +129,6 @@ async fn preserved_unarchived_wal_survives_power_failure() {
     server.preserve_unarchived(names, Originals::Stay).await.expect("kept");
     disk.cut_power().expect("cut the power");
     disk.restore_power().expect("no process is using the disk");
-    let kept = fs::read_to_string(server.unarchived_dir().join(&name));
+    let kept = fs::read_to_string(server.wal().unarchived_dir().join(&name));
     assert_eq!(kept.expect("the file exists"), "the only copy");
 }

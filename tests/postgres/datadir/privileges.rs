@@ -3,10 +3,10 @@
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use surus::host::config::bin_dir::program_version;
-use surus::host::postgres::Server;
-use surus::host::postgres::datadir::remove::make_data_dir;
-use surus::host::postgres::postmaster::start::Ready;
+use surus_host::config::bin_dir::program_version;
+use surus_host::postgres::Server;
+use surus_host::postgres::datadir::remove::make_data_dir;
+use surus_host::postgres::postmaster::start::Ready;
 
 use crate::harness::*;
 use crate::prerequisite::has_root;
@@ -68,7 +68,7 @@ async fn root_does_not_follow_symlinks_of_postgres_user() {
     let server = place.server("one");
     server.initdb(&[no_sync()], "boss", server.connection.password.as_ref()).await.expect("initdb");
     let wanted = files(&server, None);
-    let log = server.log_path();
+    let log = server.log().log_path();
     create_user_symlink(&server, &canary.file, &log);
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect_err("the log file is a symlink");
     canary.assert_unchanged();

@@ -2,7 +2,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use surus::pure::postgres::delta::protocol::{JOBS_MAX, Login, Request};
+use surus_pure::postgres::delta::protocol::{JOBS_MAX, Login, Request};
 
 use super::copier::{Copier, copy, has_strace, request, request_with_baseline};
 use super::lab::{Lab, Node, PAGE, PASSWORD, Protection, differences};

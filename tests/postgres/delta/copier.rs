@@ -5,7 +5,7 @@ use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
-use surus::pure::postgres::delta::protocol::{COMMAND, Login, Phase, Progress, Request};
+use surus_pure::postgres::delta::protocol::{COMMAND, Login, Phase, Progress, Request};
 
 use super::lab::{Node, PASSWORD, USER};
 use crate::disk::{run, text};

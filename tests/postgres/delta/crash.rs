@@ -13,8 +13,8 @@ use std::os::unix::fs::FileExt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 
-use surus::pure::postgres::delta::protocol::Request;
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::delta::protocol::Request;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 use super::copier::{Copier, copy, copy_with_size_limit, has_strace, request_with_baseline};
 use super::lab::{Files, Lab, Node, PAGE, Protection, differences};

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use surus::host::os::account::Account;
-use surus::host::postgres::Server;
-use surus::pure::postgres::delta::baseline::Baseline;
-use surus::pure::postgres::format::controldata::{self, Control};
-use surus::pure::postgres::version::Version;
-use surus::pure::postgres::wal::lsn::Lsn;
-use surus::pure::postgres::wal::timeline_history;
+use surus_host::os::account::Account;
+use surus_host::postgres::Server;
+use surus_pure::postgres::delta::baseline::Baseline;
+use surus_pure::postgres::format::controldata::{self, Control};
+use surus_pure::postgres::version::Version;
+use surus_pure::postgres::wal::lsn::Lsn;
+use surus_pure::postgres::wal::timeline_history;
 
 use crate::disk::text;
 use crate::harness::{LONG, open_to_all};

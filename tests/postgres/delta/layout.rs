@@ -2,7 +2,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
-use surus::pure::postgres::delta::protocol::{Phase, Request};
+use surus_pure::postgres::delta::protocol::{Phase, Request};
 
 use super::copier::{Copier, copy, has_strace, request, request_with_baseline};
 use super::lab::{Files, Lab, PAGE, Protection, differences};

@@ -3,7 +3,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use surus::pure::postgres::delta::protocol::Request;
+use surus_pure::postgres::delta::protocol::Request;
 
 use super::copier::{Copier, copy, has_strace, request, request_with_baseline};
 use super::lab::{Lab, Node, PAGE, Protection};

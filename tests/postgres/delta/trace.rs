@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use surus::pure::postgres::delta::protocol::Request;
+use surus_pure::postgres::delta::protocol::Request;
 
 use super::copier::Copier;
 use super::lab::Node;

@@ -1,7 +1,7 @@
 //! Copies a busy source into an empty directory, a stale replica and a diverged former primary.
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 
-use surus::pure::postgres::delta::protocol::{Progress, Request};
+use surus_pure::postgres::delta::protocol::{Progress, Request};
 
 use super::copier::{Copier, has_strace, request};
 use super::lab::{Lab, Node, Protection};

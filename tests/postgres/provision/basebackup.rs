@@ -4,16 +4,16 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use surus::host::postgres::Server;
-use surus::host::postgres::datadir::inspect::{COPIED, STARTED};
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::provision::basebackup::{Call, Remote};
-use surus::host::postgres::provision::custom_method::{self, MethodCall};
-use surus::host::postgres::provision::progress::CopyEvent;
-use surus::host::postgres::provision::tablespaces::tablespaces_of;
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::config::{CustomMethod, ReplicaMethod};
-use surus::pure::operation::StopMode;
+use surus_host::postgres::Server;
+use surus_host::postgres::datadir::inspect::{COPIED, STARTED};
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::provision::basebackup::{Call, Remote};
+use surus_host::postgres::provision::custom_method::{self, MethodCall};
+use surus_host::postgres::provision::progress::CopyEvent;
+use surus_host::postgres::provision::tablespaces::tablespaces_of;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::config::{CustomMethod, ReplicaMethod};
+use surus_pure::operation::StopMode;
 
 use crate::datadir::contents::Mount;
 use crate::harness::*;
@@ -85,7 +85,7 @@ async fn replica_method_is_called_and_its_result_is_verified() {
         has 7"
     ));
     // The copy is treated as incomplete until a server has been observed running on it.
-    assert_eq!(replica.unfinished(), Ok(Some(COPIED.into())));
+    assert_eq!(replica.data().unfinished(), Ok(Some(COPIED.into())));
     assert_eq!(replica.inspect().await.expect("look").data, DataDirectory::Incomplete);
     assert!(run(&restore).await.expect_err("full").says("not empty"));
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
@@ -93,7 +93,7 @@ async fn replica_method_is_called_and_its_result_is_verified() {
     // After that the copy is always complete, and only the build that created it may remove it.
     replica.mark_started().expect("marked");
     replica.stop(StopMode::Immediate, Some(LONG)).await.expect("stop");
-    assert_eq!(replica.unfinished(), Ok(Some(STARTED.into())));
+    assert_eq!(replica.data().unfinished(), Ok(Some(STARTED.into())));
     assert!(matches!(replica.inspect().await.expect("look").data, DataDirectory::Present { .. }));
 }
 
@@ -481,7 +481,7 @@ async fn source_crash_or_rejection_is_reported() {
     let (copied, ()) = tokio::join!(copying, stop_source);
     let error = copied.expect_err("the source has stopped");
     assert!(error.says("pg_basebackup"), "{error}");
-    assert_eq!(replica.presence(), Ok(Default::default()));
+    assert_eq!(replica.postmaster().presence(), Ok(Default::default()));
 }
 
 /// The child would write into the data that the next method restores.

@@ -3,10 +3,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use surus::host::postgres::Server;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::provision::basebackup::Remote;
-use surus::pure::operation::StopMode;
+use surus_host::postgres::Server;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::provision::basebackup::Remote;
+use surus_pure::operation::StopMode;
 
 use crate::datadir::contents::Mount;
 use crate::harness::*;
@@ -118,5 +118,5 @@ async fn data_directory_with_mounted_wal_is_left_intact() {
     let refused = server.clear_data_directory().await.expect_err("pg_wal cannot be removed");
     assert!(refused.says("pg_wal is a mount point"), "{refused}");
     assert!(server.data_dir.join("PG_VERSION").exists());
-    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(server.data().unfinished(), Ok(None));
 }

@@ -3,13 +3,13 @@
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::time::Duration;
 
-use surus::host::postgres::Server;
-use surus::host::postgres::postmaster::start::Ready;
-use surus::host::postgres::provision::basebackup::Remote;
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::facts::sql::SqlFacts;
-use surus::pure::cluster::failover::data_loss::divergence_point;
-use surus::pure::operation::{Operation, Report, Source, StopMode};
+use surus_host::postgres::Server;
+use surus_host::postgres::postmaster::start::Ready;
+use surus_host::postgres::provision::basebackup::Remote;
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::failover::data_loss::divergence_point;
+use surus_pure::operation::{Operation, Report, Source, StopMode};
 
 use crate::contract::Site;
 use crate::harness::*;
@@ -175,7 +175,7 @@ async fn crashed_standby_is_rewound() {
     let end = facts(&one).await.flush_lsn;
     facts_when(&three, |facts| facts.replay_lsn >= end).await;
     three.stop(StopMode::Immediate, None).await.expect("stop");
-    three.mark_finished().expect("mark the base backup as complete");
+    three.data().mark_finished().expect("mark the base backup as complete");
     rewind_and_verify(&three, &two).await;
 
     // Crash recovery appends WAL that no other server has, even if nothing is rewound.
@@ -183,7 +183,7 @@ async fn crashed_standby_is_rewound() {
     let unreachable = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
     three.rewind(&unreachable, &[], LONG).await.expect_err("the source is unreachable");
     assert_eq!(
-        three.unfinished(),
+        three.data().unfinished(),
         Ok(Some("rewind".into())),
         "the server cannot follow any leader in this state"
     );
@@ -213,7 +213,7 @@ async fn partly_rewound_data_is_incomplete() {
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "echo 'pg_rewind: need to copy 5 MB' >&2; exit 1");
     server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect_err("pg_rewind aborts");
-    assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
+    assert_eq!(server.data().unfinished(), Ok(Some("rewind".into())));
     assert_eq!(server.inspect().await.expect("inspect").data, DataDirectory::Incomplete);
 }
 
@@ -271,7 +271,7 @@ async fn rewind_leaves_data_intact_when_leader_is_unreachable() {
     let report =
         daemon.execute(Operation::Rewind { source: gone }).await.expect("no rewind is attempted");
     assert!(matches!(report, Report::Diverged { yes: true, .. }), "{report:?}");
-    assert_eq!(daemon.0.server().expect("the node has a server").unfinished(), Ok(None));
+    assert_eq!(daemon.0.server().expect("the node has a server").data().unfinished(), Ok(None));
     execute_ok(&mut daemon, standby()).await;
 }
 

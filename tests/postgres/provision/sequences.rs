@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use serde_json::json;
-use surus::host::node::health::monitor;
-use surus::host::postgres::Server;
-use surus::host::postgres::datadir::inspect::STARTED;
-use surus::host::postgres::replication::roles::{Role, RoleKind};
-use surus::pure::cluster::state::command::Command;
-use surus::pure::config::Secret;
-use surus::pure::operation::{Operation, Report, Source, StartAs, StopMode};
-use surus::pure::postgres::wal;
+use surus_host::node::health::monitor;
+use surus_host::postgres::Server;
+use surus_host::postgres::datadir::inspect::STARTED;
+use surus_host::postgres::replication::roles::{Role, RoleKind};
+use surus_pure::cluster::state::command::Command;
+use surus_pure::config::Secret;
+use surus_pure::operation::{Operation, Report, Source, StartAs, StopMode};
+use surus_pure::postgres::wal;
 
 use crate::contract::Site;
 use crate::harness::*;
@@ -66,13 +66,13 @@ async fn replica_is_built_repointed_and_stopped() {
     assert_eq!(verified, Report::Identified { system_identifier });
     execute_ok(&mut daemon, follow(&from)).await;
     assert_eq!(
-        server.unfinished(),
+        server.data().unfinished(),
         Ok(Some(STARTED.into())),
         "the build may still remove the copy"
     );
     execute_ok(&mut daemon, Operation::WatchReplay).await;
     execute_ok(&mut daemon, Operation::InspectNode).await;
-    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(server.data().unfinished(), Ok(None));
     let compared = execute_ok(&mut daemon, Operation::CheckDivergence { source: from }).await;
     assert!(matches!(compared, Report::Diverged { yes: false, .. }), "{compared:?}");
 
@@ -212,6 +212,6 @@ async fn cluster_is_restored_recovered_and_finalized() {
     );
     execute_ok(&mut daemon, Operation::SealCluster).await;
     let server = daemon.0.server().expect("the node has a server");
-    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(server.data().unfinished(), Ok(None));
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
 }

@@ -1,6 +1,6 @@
 //! Tests of invisible and typographic characters, and of text encodings.
-use surus::pure::config::parse::characters::decode;
-use surus::pure::config::yaml_value;
+use surus_pure::config::parse::characters::decode;
+use surus_pure::config::yaml_value;
 
 use super::*;
 

@@ -1,5 +1,5 @@
 //! Tests of the settings of the built-in replica method `delta`.
-use surus::pure::config::{DeltaSettings, Postgresql};
+use surus_pure::config::{DeltaSettings, Postgresql};
 
 use super::*;
 

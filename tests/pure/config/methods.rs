@@ -1,6 +1,6 @@
 //! Tests of the `bootstrap` section and of the bootstrap and replica creation methods.
 use serde_json::json;
-use surus::pure::config::CreateMethod;
+use surus_pure::config::CreateMethod;
 
 use super::*;
 

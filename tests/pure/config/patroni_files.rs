@@ -1,5 +1,5 @@
 //! Tests with configuration files written for Patroni.
-use surus::pure::config::CreateMethod;
+use surus_pure::config::CreateMethod;
 
 use super::*;
 

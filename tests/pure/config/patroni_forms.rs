@@ -1,5 +1,5 @@
 //! Tests of the older spellings, omitted keys and loose forms that Patroni accepts.
-use surus::pure::config::{Postgresql, Secret, yaml_value};
+use surus_pure::config::{Postgresql, Secret, yaml_value};
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! Tests of configuration directories, and of the limits on the size of a configuration.
 use std::fs;
 
-use surus::host::config::{examine, load_file};
-use surus::pure::config::yaml_value;
+use surus_host::config::{examine, load_file};
+use surus_pure::config::yaml_value;
 
 use super::*;
 

@@ -1,5 +1,5 @@
 //! Tests how members publish their addresses and keys, and which of these are trusted.
-use surus::pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::membership::node_key::NodeKey;
 
 use super::*;
 

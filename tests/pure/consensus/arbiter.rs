@@ -1,8 +1,8 @@
 //! Tests of the arbiter (the Raft leader) other than the election of a lease holder: what it
 //! observes and what it must not change.
-use surus::pure::cluster::NEVER;
-use surus::pure::cluster::facts::Phase;
-use surus::pure::cluster::state::Status;
+use surus_pure::cluster::NEVER;
+use surus_pure::cluster::facts::Phase;
+use surus_pure::cluster::state::Status;
 
 use super::*;
 
@@ -146,7 +146,7 @@ fn oversized_configuration_is_rejected_immediately() {
 #[test]
 fn unsupported_command_is_rejected_naming_old_member() {
     let revoke_input = || {
-        let key = surus::pure::cluster::membership::node_key::NodeKey([7; 32]);
+        let key = surus_pure::cluster::membership::node_key::NodeKey([7; 32]);
         Input::Propose { ticket: 40, command: Command::RevokeToken { key } }
     };
     let mut net = Net::new(3);

@@ -1,7 +1,7 @@
 //! Tests of forming the initial cluster and of joining an existing one.
 use std::convert::Infallible;
 
-use surus::pure::consensus::membership::founding::HeardOf;
+use surus_pure::consensus::membership::founding::HeardOf;
 
 use super::*;
 

@@ -1,5 +1,5 @@
 //! Tests of the lease: which node is granted it and when it expires.
-use surus::pure::cluster::NEVER;
+use surus_pure::cluster::NEVER;
 
 use super::*;
 

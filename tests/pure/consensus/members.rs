@@ -1,7 +1,7 @@
 //! Tests of cluster membership: removal, name conflicts and the backoff between bootstrap attempts.
 use std::collections::BTreeMap;
 
-use surus::pure::cluster::NEVER;
+use surus_pure::cluster::NEVER;
 
 use super::*;
 

@@ -15,18 +15,18 @@ mod votes;
 
 use std::collections::{BTreeSet, VecDeque};
 
-use surus::pure::cluster::facts::sql::SqlFacts;
-use surus::pure::cluster::facts::{DataDirectory, Facts};
-use surus::pure::cluster::state::command::Command;
-use surus::pure::cluster::state::{FailoverRequest, Member};
-use surus::pure::config::POLL_MS_MAX;
-use surus::pure::consensus::Consensus;
-use surus::pure::consensus::event::ConsensusEvent;
-use surus::pure::consensus::io::{Input, Options, Output, Proposal};
-use surus::pure::consensus::membership::founding::FoundingRecord;
-use surus::pure::consensus::message::{BookEntry, FoundingStatus, Greeting, PeerMessage};
-use surus::pure::postgres::state::PgState;
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::facts::{DataDirectory, Facts};
+use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::state::{FailoverRequest, Member};
+use surus_pure::config::POLL_MS_MAX;
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::event::ConsensusEvent;
+use surus_pure::consensus::io::{Input, Options, Output, Proposal};
+use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::consensus::message::{BookEntry, FoundingStatus, Greeting, PeerMessage};
+use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 struct Net {
     cores: Vec<Consensus>,

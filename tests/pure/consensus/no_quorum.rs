@@ -1,8 +1,8 @@
 //! Tests a node without a majority: after a restart, in failsafe mode, and permanently.
-use surus::pure::cluster::facts::sql::Slot;
-use surus::pure::cluster::state::Sync;
-use surus::pure::consensus::raft::log::MemoryLog;
-use surus::pure::consensus::recovery::quorum_loss::{last_state, recover};
+use surus_pure::cluster::facts::sql::Slot;
+use surus_pure::cluster::state::Sync;
+use surus_pure::consensus::raft::log::MemoryLog;
+use surus_pure::consensus::recovery::quorum_loss::{last_state, recover};
 
 use super::*;
 

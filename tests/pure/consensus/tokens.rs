@@ -1,6 +1,6 @@
 //! Tests of joining with a token. The Raft log entry that admits a node also consumes the token.
-use surus::pure::cluster::membership::node_key::NodeKey;
-use surus::pure::cluster::membership::tokens::{IssuedToken, TokenRole};
+use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::membership::tokens::{IssuedToken, TokenRole};
 
 use super::*;
 

@@ -1,5 +1,5 @@
 //! Tests of when a build uses a delta copy, and when that copy keeps the existing data.
-use surus::pure::operation::BUILT_IN_DELTA;
+use surus_pure::operation::BUILT_IN_DELTA;
 
 use super::*;
 

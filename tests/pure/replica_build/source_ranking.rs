@@ -2,14 +2,14 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use surus::pure::cluster::facts::Facts;
-use surus::pure::cluster::facts::sql::{SqlFacts, Walsender};
-use surus::pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
-use surus::pure::config::{Dynamic, Tags};
-use surus::pure::node::situation::{OperatorRequests, Situation, Sources};
-use surus::pure::operation::OfferKind;
-use surus::pure::postgres::state::PgState;
-use surus::pure::postgres::wal::lsn::Lsn;
+use surus_pure::cluster::facts::Facts;
+use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
+use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
+use surus_pure::config::{Dynamic, Tags};
+use surus_pure::node::situation::{OperatorRequests, Situation, Sources};
+use surus_pure::operation::OfferKind;
+use surus_pure::postgres::state::PgState;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// Name, timeline, lag in bytes, number of WAL senders, and tags.
 type Row<'a> = (&'a str, u32, u64, usize, serde_json::Value);

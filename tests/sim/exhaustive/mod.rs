@@ -4,13 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use surus::pure::chart::{Chart, Trigger};
-use surus::pure::flow::BUILT_IN;
-use surus::sim::engine::world::World;
-use surus::sim::runner::coverage::{CoveredStep, coverage};
-use surus::sim::runner::coverage_file;
-use surus::sim::runner::run::RECOVERY_MS_MAX;
-use surus::sim::runner::seeds;
+use surus_pure::chart::{Chart, Trigger};
+use surus_pure::flow::BUILT_IN;
+use surus_sim::engine::world::World;
+use surus_sim::runner::coverage::{CoveredStep, coverage};
+use surus_sim::runner::coverage_file;
+use surus_sim::runner::run::RECOVERY_MS_MAX;
+use surus_sim::runner::seeds;
 
 mod node;
 mod standby_leader;

@@ -1,28 +1,28 @@
 //! Tests every state of the node machine, under every decision of the arbiter, with every
 //! combination of data directory contents and running server on the host.
 use serde_json::json;
-use surus::pure::cluster::facts::DataDirectory;
-use surus::pure::cluster::state::{
+use surus_pure::cluster::facts::DataDirectory;
+use surus_pure::cluster::state::{
     ClusterState, Decision, Initialize, Lease, Member, Pause, Purpose, Sync,
 };
-use surus::pure::consensus::membership::founding::FoundingRecord;
-use surus::pure::flow::node::Node as NodeFlow;
-use surus::pure::machine::any::JournalEntry;
-use surus::pure::machine::stack::Run;
-use surus::pure::machine::{Flow, Machine, Record};
-use surus::pure::operation::{Inspection, Source};
-use surus::pure::postgres::guc::sync_standby_names::first_names;
-use surus::sim::driver::startup::start_daemon;
-use surus::sim::engine::event::Event;
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::model::disk::DurableLog;
-use surus::sim::model::guard::GuardProcess;
-use surus::sim::model::host::raft_id;
-use surus::sim::model::network::addr_of;
-use surus::sim::plan::Plan;
-use surus::sim::postgres::data_directory::{Cluster, Data};
-use surus::sim::postgres::wal::Wal;
+use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::flow::node::Node as NodeFlow;
+use surus_pure::machine::any::JournalEntry;
+use surus_pure::machine::stack::Run;
+use surus_pure::machine::{Flow, Machine, Record};
+use surus_pure::operation::{Inspection, Source};
+use surus_pure::postgres::guc::sync_standby_names::first_names;
+use surus_sim::driver::startup::start_daemon;
+use surus_sim::engine::event::Event;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::model::disk::DurableLog;
+use surus_sim::model::guard::GuardProcess;
+use surus_sim::model::host::raft_id;
+use surus_sim::model::network::addr_of;
+use surus_sim::plan::Plan;
+use surus_sim::postgres::data_directory::{Cluster, Data};
+use surus_sim::postgres::wal::Wal;
 
 use super::{Coverage, resting_states, run_cases, run_until_recovered, runs_all_cases, uncovered};
 

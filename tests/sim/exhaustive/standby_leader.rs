@@ -1,18 +1,18 @@
 //! Injects one more event in every state of the standby leader's machine, however that state was
 //! reached: a fault at the remote site, a fault on the leader, or a request to promote this site.
 use serde_json::{Value, json};
-use surus::pure::cluster::state::FailoverRequest;
-use surus::pure::cluster::state::command::Command;
-use surus::pure::consensus::io::Input;
-use surus::pure::flow::standby_leader::StandbyLeader;
-use surus::pure::machine::Flow;
-use surus::sim::driver::consensus::feed;
-use surus::sim::engine::world::World;
-use surus::sim::fault::{Fault, Target};
-use surus::sim::inject::inject;
-use surus::sim::inject::operator::edit_section;
-use surus::sim::inject::sites::hand_over;
-use surus::sim::plan::{Plan, standby_section};
+use surus_pure::cluster::state::FailoverRequest;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::consensus::io::Input;
+use surus_pure::flow::standby_leader::StandbyLeader;
+use surus_pure::machine::Flow;
+use surus_sim::driver::consensus::feed;
+use surus_sim::engine::world::World;
+use surus_sim::fault::{Fault, Target};
+use surus_sim::inject::inject;
+use surus_sim::inject::operator::edit_section;
+use surus_sim::inject::sites::hand_over;
+use surus_sim::plan::{Plan, standby_section};
 
 use super::{resting_states, run_cases, run_until_recovered, runs_all_cases, uncovered};
 

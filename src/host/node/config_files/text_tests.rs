@@ -200,7 +200,7 @@ async fn failed_check_blocks_only_new_values_and_reloads() {
     let server = node.context.server().expect("the node has a server");
     let _running = Process::start(&server, "postgres", "trap : HUP");
     apply_configuration(&node.context, true).await.expect_err("the files are kept");
-    assert!(!server.conf_file().exists());
+    assert!(!server.conf().conf_file().exists());
 }
 
 /// Otherwise the change would be accepted, but every node would keep its previous rules.

@@ -144,9 +144,9 @@ mod tests {
     #[actix::test]
     async fn own_build_is_not_mistaken_for_operator_data() {
         let (node, server) = waiting();
-        server.mark_unfinished("basebackup").expect("marked");
+        server.data().mark_unfinished("basebackup").expect("marked");
         assert_eq!(check_returned_data(&node.context, None).await, None);
-        server.mark_finished().expect("unmarked");
+        server.data().mark_finished().expect("unmarked");
         assert!(check_returned_data(&node.context, None).await.is_some());
         node.context.seen.borrow_mut().node_state = Some(State::Following);
         assert_eq!(

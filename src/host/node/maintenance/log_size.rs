@@ -36,7 +36,7 @@ mod tests {
     #[actix::test]
     async fn large_log_is_truncated() {
         let node = FakeNode::new("");
-        let log = node.context.server().expect("the node has a server").log_path();
+        let log = node.context.server().expect("the node has a server").log().log_path();
         std::fs::File::create(&log).and_then(|file| file.set_len(1 << 30)).expect("a sparse file");
         assert_eq!(LogSize::default().run(&node.context).await, Ok(()));
         assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);

@@ -37,7 +37,7 @@ async fn only_complete_restore_of_same_section_is_reused() {
         (other.at(Phase::Restored), true),
     ] {
         std::fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
-        server.mark_unfinished(&found.text()).expect("marked");
+        server.data().mark_unfinished(&found.text()).expect("marked");
         create_cluster(&node.context, &Mode::Member, "pitr").await.expect("the restore succeeds");
         assert_eq!(std::fs::remove_file(&ran).is_ok(), runs, "{}", found.text());
     }
@@ -92,13 +92,13 @@ async fn recovery_is_marked_started_only_after_files_are_written() {
     let own = BootstrapMarker::of_method(
         &Mode::Member.method(&node.context, "pitr").expect("the method is configured"),
     );
-    server.mark_unfinished(&own.at(Phase::Restored).text()).expect("marked");
+    server.data().mark_unfinished(&own.at(Phase::Restored).text()).expect("marked");
     std::fs::create_dir(server.data_dir.join("recovery.signal"))
         .expect("a directory blocks the signal file");
     start_restored(&node.context, &Mode::Member, 3, "pitr")
         .await
         .expect_err("the signal file cannot be written");
-    assert_eq!(server.bootstrap_marker(), Ok(Some(own.at(Phase::Restored))));
+    assert_eq!(server.data().bootstrap_marker(), Ok(Some(own.at(Phase::Restored))));
 }
 
 /// Otherwise clients could write to a cluster that is discarded if its recovery fails. PostgreSQL
@@ -124,7 +124,7 @@ async fn completed_restore_of_other_method_is_always_kept() {
     }
     let version = node.has_data();
     let server = node.context.server().expect("the node has a server");
-    server.mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
+    server.data().mark_unfinished("bootstrap restored 0a0a0a0a pitr").expect("marked");
     empty(&node.context, &server).await.expect("the data is moved aside");
     assert!(!version.exists());
     assert!(node.dir.path().join("data.failed_bootstrap/PG_VERSION").exists());
@@ -279,7 +279,7 @@ async fn interrupted_post_bootstrap_is_run_again() {
     let more = format!("bootstrap:\n  dcs: {{ttl: 30}}\n  post_bootstrap: {script}\n");
     let node = FakeNode::new(&more);
     let server = node.context.server().expect("the node has a server");
-    server.mark_unfinished("bootstrap restoring - initdb").expect("marked");
+    server.data().mark_unfinished("bootstrap restoring - initdb").expect("marked");
     post_bootstrap(&node.context, &Mode::Member).await.expect_err("the script fails");
     std::fs::write(node.dir.path().join("mended"), "").expect("written");
     for _ in 0..2 {

@@ -134,10 +134,10 @@ mod tests {
         let sql = Some(SqlFacts::default());
         node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
         reuses(WipePermission::OwnLeftovers).await.expect_err("the cluster is complete");
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(None));
         reuses(operator).await.expect("n2 is the leader");
         assert_eq!((version.exists(), server.data().has_delta_copy()), (true, Ok(true)));
-        assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+        assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
     }
 
     /// Promise P4.
@@ -146,7 +146,7 @@ mod tests {
         let node = FakeNode::new("");
         let version = node.has_data();
         let server = node.context.server().expect("the node has a server");
-        server.mark_unfinished("rewind").expect("marked");
+        server.data().mark_unfinished("rewind").expect("marked");
         prepare(&node.context, &server).await.expect("the data is moved aside");
         assert_eq!((version.exists(), server.moved_aside_count("rewind")), (false, 1));
     }

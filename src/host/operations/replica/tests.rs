@@ -175,7 +175,7 @@ async fn custom_method_restore_command_is_kept_unless_declined_or_replaced() {
         std::fs::remove_dir_all(server.data_dir.join("pg_wal")).expect("pg_wal exists");
         let copied = copy_cluster(&node.context, "tool", None, false).await;
         assert_eq!(copied, Ok(Report::Done));
-        assert_eq!(server.unfinished(), Ok(Some(COPIED.into())));
+        assert_eq!(server.data().unfinished(), Ok(Some(COPIED.into())));
         let kept = [false, true].map(|follows| server.fallback_restore_command(follows));
         assert_eq!(
             kept,
@@ -226,7 +226,7 @@ async fn keep_data_method_runs_after_cleanup_and_archiving() {
     let ended = orphan.try_wait().expect("the process is a child of the test");
     orphan.kill().and_then(|()| orphan.wait()).expect("the process exits");
     assert_eq!((copied, ended.is_some()), (Ok(Report::Done), true));
-    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
     assert!(!early.exists(), "the orphan was killed before the data was touched");
 }
 
@@ -242,7 +242,7 @@ fn after_failed_rewind() -> (FakeNode, Server) {
     std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("write");
     std::fs::write(server.data_dir.join("table"), "").expect("write");
     node.install("delta", &format!("cd {} && rm -f PG_VERSION table", server.data_dir.display()));
-    server.mark_unfinished("rewind").expect("marked");
+    server.data().mark_unfinished("rewind").expect("marked");
     (node, server)
 }
 
@@ -281,7 +281,7 @@ async fn delta_restore_after_failed_rewind_needs_space_unless_reinitialized() {
 #[actix::test]
 async fn delta_restore_with_data_moved_aside_inside_is_rejected() {
     let (node, server) = after_failed_rewind();
-    server.mark_finished().expect("unmarked");
+    server.data().mark_finished().expect("unmarked");
     let aside = server.data_dir.join(".surus-aside/pgsql_tmp.data.diverged");
     std::fs::create_dir_all(aside).expect("mkdir");
     let problem = copy_cluster(&node.context, "delta", None, true).await.expect_err("refused");

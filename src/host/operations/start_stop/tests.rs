@@ -140,16 +140,16 @@ async fn started_marker_is_written_in_order() {
     let node = FakeNode::new("");
     node.has_data();
     let server = node.context.server().expect("the node has a server");
-    server.mark_unfinished(COPIED).expect("marked");
+    server.data().mark_unfinished(COPIED).expect("marked");
     let observer = server.clone();
     let earlier = server.held.changing(move || {
         std::thread::sleep(Duration::from_millis(300));
-        observer.unfinished()
+        observer.data().unfinished()
     });
     let start_as = StartAs::Standby { source: None };
     let (seen, _) = tokio::join!(earlier, started(&node.context, &server, &start_as));
     let [before, after] = [COPIED, STARTED].map(|mark| Ok(Some(mark.to_owned())));
-    assert_eq!((seen, server.unfinished()), (Ok(before), after));
+    assert_eq!((seen, server.data().unfinished()), (Ok(before), after));
 }
 
 /// Otherwise load balancers would get a 503 from a ready server while its settings are compared.

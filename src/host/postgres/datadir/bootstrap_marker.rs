@@ -211,7 +211,7 @@ impl DataDir<'_> {
     /// # Errors
     /// Returns an error if the marker or the directory cannot be read. The directory may then
     /// contain a finished restore.
-    pub(crate) fn bootstrap_marker(&self) -> Result<Option<BootstrapMarker>, Problem> {
+    pub fn bootstrap_marker(&self) -> Result<Option<BootstrapMarker>, Problem> {
         let is_empty = self.files().is_empty(self.data_dir)?;
         let mark = self.unfinished()?.filter(|_| !is_empty);
         Ok(mark.as_deref().and_then(BootstrapMarker::parse))
@@ -237,7 +237,7 @@ impl Wal<'_> {
     ///
     /// # Errors
     /// Returns an error if the file cannot be read.
-    pub(crate) fn history_text(&self, timeline: u32) -> Result<Option<String>, Problem> {
+    pub fn history_text(&self, timeline: u32) -> Result<Option<String>, Problem> {
         self.files().read(&self.data_dir.join(format!("pg_wal/{timeline:08X}.history")))
     }
 }

@@ -188,7 +188,7 @@ impl Postmaster<'_> {
     ///
     /// # Errors
     /// Returns an error if they cannot be determined, in which case a server may be running.
-    pub(crate) fn presence(&self) -> Result<Presence, Problem> {
+    pub fn presence(&self) -> Result<Presence, Problem> {
         let known = match self.held.alive() {
             Some(hold) => Some(hold.pid),
             None => self.held.recorded_pid()?,
@@ -283,7 +283,7 @@ impl DataDir<'_> {
     }
 
     /// Returns the name of the unfinished operation on this directory, if any. This call blocks.
-    pub(crate) fn unfinished(&self) -> Result<Option<String>, Problem> {
+    pub fn unfinished(&self) -> Result<Option<String>, Problem> {
         let mark = self.mark()?;
         Ok(mark.map(|mark| mark.lines().next().unwrap_or_default().to_owned()))
     }
@@ -301,7 +301,7 @@ impl DataDir<'_> {
 
     /// Marks the directory as having the unfinished operation `work`, until
     /// [`DataDir::mark_finished`] is called. This call blocks.
-    pub(crate) fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
+    pub fn mark_unfinished(&self, work: &str) -> Result<(), Problem> {
         let text = format!("{work}\n{}\n", self.control_file_identity()?);
         self.write_mark(&text)?;
         // Record this only after the write succeeded. Otherwise data that the operator put here
@@ -327,7 +327,7 @@ impl DataDir<'_> {
 
     /// Removes the marker durably, so that it cannot reappear after a power failure. Call it when
     /// the operation is complete and on disk. This call blocks.
-    pub(crate) fn mark_finished(&self) -> Result<(), Problem> {
+    pub fn mark_finished(&self) -> Result<(), Problem> {
         self.marker_paths().iter().try_for_each(|path| self.files().remove_durably(path))
     }
 

@@ -172,18 +172,21 @@ mod tests {
             &server.data().started_marker_path(),
             &identity(pid).expect("readable").expect("running"),
         );
-        write_as_root(&server.log_path(), "LOG:  database system is ready\n");
+        write_as_root(&server.log().log_path(), "LOG:  database system is ready\n");
         let open_log = || server.log().open_log(File::options().create(true).append(true));
-        assert!(server.was_started_by_surus(pid).is_err() && open_log().is_err());
+        assert!(server.data().was_started_by_surus(pid).is_err() && open_log().is_err());
         for marker in server.data().marker_paths() {
             write_as_root(&marker, "bootstrap restored 0a0a0a0a pitr\n");
-            assert!(server.unfinished().is_err());
+            assert!(server.data().unfinished().is_err());
             server.convert_legacy_files();
-            assert_eq!(server.unfinished(), Ok(Some("bootstrap restored 0a0a0a0a pitr".into())));
-            server.mark_finished().expect("removed");
+            assert_eq!(
+                server.data().unfinished(),
+                Ok(Some("bootstrap restored 0a0a0a0a pitr".into()))
+            );
+            server.data().mark_finished().expect("removed");
         }
-        assert_eq!(server.was_started_by_surus(pid), Ok(true));
-        assert!(open_log().is_ok() && with_suffix(&server.log_path(), ".old").exists());
+        assert_eq!(server.data().was_started_by_surus(pid), Ok(true));
+        assert!(open_log().is_ok() && with_suffix(&server.log().log_path(), ".old").exists());
     }
 
     /// 0.1.0 created missing parents of the data directory as root.
@@ -194,9 +197,9 @@ mod tests {
         fs::create_dir_all(&server.data_dir).expect("created");
         write_as_root(&server.data().marker_paths()[0], "basebackup\n");
         server.convert_legacy_files();
-        assert_eq!(server.unfinished(), Ok(Some("basebackup".into())));
-        server.mark_finished().expect("removed");
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(Some("basebackup".into())));
+        server.data().mark_finished().expect("removed");
+        assert_eq!(server.data().unfinished(), Ok(None));
     }
 
     #[test]
@@ -205,7 +208,7 @@ mod tests {
         write_as_root(&server.data().marker_paths()[0], "secret\n");
         write_as_root(&server.data().started_marker_path(), "1 secret\n");
         server.convert_legacy_files();
-        assert_eq!(server.unfinished(), Ok(Some("replica method".into())));
+        assert_eq!(server.data().unfinished(), Ok(Some("replica method".into())));
         assert!(!server.data().started_marker_path().exists());
     }
 

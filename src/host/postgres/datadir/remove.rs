@@ -246,7 +246,7 @@ mod tests {
     async fn data_directory_changes_are_serialized() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.mark_unfinished("copy").expect("noted");
+        server.data().mark_unfinished("copy").expect("noted");
         let is_finished = Arc::new(AtomicBool::new(false));
         let earlier = || {
             let is_finished = is_finished.clone();
@@ -276,7 +276,7 @@ mod tests {
     async fn removal_never_overlaps_other_modifications() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.mark_unfinished("copy").expect("noted");
+        server.data().mark_unfinished("copy").expect("noted");
         let wal = server.data_dir.join("pg_wal");
         let other_work = async {
             while wal.exists() {
@@ -313,10 +313,10 @@ mod tests {
         let server = Server::example(&dir.path().canonicalize().expect("the directory exists"));
         fs::write(server.data_dir.join("PG_VERSION"), "15").expect("written");
         let mark = format!("move-aside diverged {}", server.data_dir.display());
-        server.mark_unfinished(&mark).expect("noted");
+        server.data().mark_unfinished(&mark).expect("noted");
         server.clear_data_directory().await.expect("finished");
         assert!(dir.path().join("data.diverged/PG_VERSION").exists());
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(None));
     }
 
     /// Otherwise the rest would be removed without checking that another member leads (P4).
@@ -329,7 +329,7 @@ mod tests {
         fs::create_dir(server.data_dir.join("pg_tblspc")).expect("mkdir");
         std::os::unix::fs::symlink(&symlink_loop, &symlink_loop).expect("a link");
         server.clear_data_directory().await.expect_err("the symlink cannot be resolved");
-        assert_eq!(server.unfinished(), Ok(None), "the cluster is intact");
+        assert_eq!(server.data().unfinished(), Ok(None), "the cluster is intact");
         assert!(server.data_dir.join("PG_VERSION").exists());
     }
 }

@@ -147,7 +147,7 @@ mod tests {
             let problem = result.expect_err(repair);
             assert!(problem.says(reason), "{repair}: {problem}");
         }
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(None));
     }
 
     #[tokio::test]

@@ -229,7 +229,7 @@ mod tests {
             let refused = result.err().expect("a server is running");
             assert!(refused.says("stop it before copying"), "{refused}");
         }
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(None));
     }
 
     #[test]
@@ -246,7 +246,7 @@ mod tests {
         let server = Server::example(dir.path());
         std::fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         server.begin_populate("copy").await.expect("the directory is absent");
-        assert_eq!(server.unfinished(), Ok(Some("copy".into())));
+        assert_eq!(server.data().unfinished(), Ok(Some("copy".into())));
     }
 
     /// This server would write to the WAL concurrently with the cluster whose data directory and
@@ -264,7 +264,7 @@ mod tests {
         let result = server.finish_restore(target, COPIED.to_owned()).await;
         let refused = result.expect_err("the WAL belongs to another cluster");
         assert!(refused.says("belongs to the cluster in"), "{refused}");
-        assert_eq!(server.unfinished(), Ok(Some("method".into())));
+        assert_eq!(server.data().unfinished(), Ok(Some("method".into())));
     }
 
     /// Otherwise the data would be moved aside as a manual restore, leaving no space for the next
@@ -291,6 +291,6 @@ mod tests {
         let server = Server::example(dir.path());
         let refused = server.begin_populate("copy").await.err().expect("pg_wal exists");
         assert!(refused.says("is not empty"), "{refused}");
-        assert_eq!(server.unfinished(), Ok(None));
+        assert_eq!(server.data().unfinished(), Ok(None));
     }
 }

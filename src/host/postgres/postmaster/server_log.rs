@@ -63,7 +63,7 @@ impl Server {
 
 impl ServerLog<'_> {
     /// Returns the server log's path. PostgreSQL writes it until the logging collector takes over.
-    pub(crate) fn log_path(&self) -> PathBuf {
+    pub fn log_path(&self) -> PathBuf {
         self.state_dir.join(state_files::SERVER_LOG)
     }
 
@@ -294,9 +294,9 @@ mod tests {
     fn oversized_log_keeps_only_its_end() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        let log = File::create(server.log_path()).expect("created");
+        let log = File::create(server.log().log_path()).expect("created");
         log.set_len(3 * LOG_BYTES_MAX).expect("a sparse file");
-        let last = OpenOptions::new().append(true).open(server.log_path());
+        let last = OpenOptions::new().append(true).open(server.log().log_path());
         io::Write::write_all(&mut last.expect("there"), b"the last line\n").expect("written");
         server.truncate_log().expect("shortened");
         let kept = fs::read(server.log().rotated_log_path()).expect("kept");
@@ -329,9 +329,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (server, other) = (Server::example(dir.path()), dir.path().join("other"));
         fs::write(&other, "FATAL:  a secret\n").expect("written");
-        std::os::unix::fs::symlink(&other, server.log_path()).expect("a link");
+        std::os::unix::fs::symlink(&other, server.log().log_path()).expect("a link");
         assert_eq!(server.log_tail(), " and produced no output");
-        fs::rename(&other, server.log_path()).expect("put in place");
+        fs::rename(&other, server.log().log_path()).expect("put in place");
         assert!(server.log_tail().contains("a secret"));
     }
 
@@ -340,7 +340,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let reason = |text: &str| {
-            fs::write(server.log_path(), text).expect("written");
+            fs::write(server.log().log_path(), text).expect("written");
             server.log().reason_since(0)
         };
         let to_syslog = "LOG:  ending log output to stderr\n\
@@ -358,7 +358,7 @@ mod tests {
         let write = |name: &str, text: &str| {
             fs::write(server.data_dir.join(name), text).expect("written");
         };
-        fs::write(server.log_path(), "LOG:  redirecting log output\n").expect("written");
+        fs::write(server.log().log_path(), "LOG:  redirecting log output\n").expect("written");
         assert_eq!(
             server.log_tail(),
             ": LOG:  redirecting log output",
@@ -369,7 +369,7 @@ mod tests {
         write("Tue.log", &format!("{begins}\nFATAL:  of before\n{begins}\nFATAL:  of now\n"));
         let message = server.log_tail();
         assert!(message.ends_with("FATAL:  of now") && !message.contains("of before"), "{message}");
-        fs::write(server.log_path(), "FATAL:  too early for it\n").expect("written");
+        fs::write(server.log().log_path(), "FATAL:  too early for it\n").expect("written");
         assert_eq!(server.log_tail(), ": FATAL:  too early for it");
     }
 
@@ -407,7 +407,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let before = "FATAL:  of before\n";
-        fs::write(server.log_path(), format!("{before}FATAL:  of now\n")).expect("written");
+        fs::write(server.log().log_path(), format!("{before}FATAL:  of now\n")).expect("written");
         let start = before.len() as u64;
         assert_eq!(server.log().log_since(start), ": FATAL:  of now");
         assert!(
@@ -421,12 +421,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         let log = "then [1] LOG:  private\nthen [1] FATAL:  could not load pg_hba.conf\n";
-        fs::write(server.log_path(), log).expect("written");
+        fs::write(server.log().log_path(), log).expect("written");
         let error = server.log().start_error(0, Some(ExitStatus::from_raw(1 << 8))).to_string();
         let public = format!(
             "could not start PostgreSQL: FATAL:  could not load pg_hba.conf; see {}; postgres \
              ended with exit code 1",
-            server.log_path().display()
+            server.log().log_path().display()
         );
         assert_eq!(error, format!("{public}: private"));
         let mut published = serde_json::Value::from(error);
@@ -447,7 +447,7 @@ mod tests {
             "LOG:  unbekannter Parameter »cause«\nFATAL:  Datei enthält Fehler",
             "????:  ?? \"cause\"\n????:  ???\n??:  ?? (PID 8) ?? 1\n??:  ???",
         ] {
-            fs::write(server.log_path(), log).expect("written");
+            fs::write(server.log().log_path(), log).expect("written");
             let error = server.log().start_error(0, Some(ExitStatus::from_raw(1 << 8)));
             assert!(error.says("cause"), "{log}: {error}");
         }
@@ -470,7 +470,7 @@ mod tests {
                  LOG:  execute <unnamed>: SELECT $1\nDETAIL:  Parameters: $1 = 'four'\n\
                  FATAL:  could not open \"x\" with password=five\n",
             );
-            fs::write(server.log_path(), log).expect("written");
+            fs::write(server.log().log_path(), log).expect("written");
             let message = server.log_tail();
             assert!(
                 message.ends_with("FATAL:  could not open \"x\" with password=<secret>"),

@@ -309,7 +309,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
         server.data().prepare_rewind(true, true).expect("the directory can be rewound");
-        assert_eq!(server.unfinished(), Ok(Some("rewind".into())));
+        assert_eq!(server.data().unfinished(), Ok(Some("rewind".into())));
     }
 
     /// Crash recovery would turn a partial backup into a primary, and pg_rewind would remove
@@ -454,7 +454,11 @@ mod tests {
             let server = with_programs(dir.path(), &programs);
             let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
             assert!(result.expect_err("pg_rewind fails").says(message), "{state}");
-            assert_eq!(server.unfinished(), Ok(left.map(str::to_owned)), "{state}: {message}");
+            assert_eq!(
+                server.data().unfinished(),
+                Ok(left.map(str::to_owned)),
+                "{state}: {message}"
+            );
         }
     }
 
@@ -474,7 +478,7 @@ mod tests {
             let result = server.rewind_with(program, limit, |_| false, |_| ready(true)).await;
             assert_eq!(result.is_ok(), is_rewound, "{result:?}");
             server.unmark_unchanged_rewind().await.expect("checked");
-            assert_eq!(server.unfinished() == Ok(None), is_rewound);
+            assert_eq!(server.data().unfinished() == Ok(None), is_rewound);
         }
     }
 }

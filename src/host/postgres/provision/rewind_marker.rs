@@ -114,7 +114,7 @@ mod tests {
             server.data().mark_rewind().expect("marked");
             run(script);
             server.unmark_unchanged_rewind().await.expect("checked");
-            assert_eq!(server.unfinished() == Ok(None), is_unchanged, "{script}");
+            assert_eq!(server.data().unfinished() == Ok(None), is_unchanged, "{script}");
         }
     }
 }

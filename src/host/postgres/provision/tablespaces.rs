@@ -296,7 +296,7 @@ mod tests {
         let [space, wal] = ["space", "wal"].map(|name| home.path().join(name));
         fs::create_dir_all(space.join("lost+found")).expect("mkdir");
         let options = [format!("--waldir={}", wal.display())];
-        server.mark_unfinished("basebackup").expect("marked");
+        server.data().mark_unfinished("basebackup").expect("marked");
         server
             .data()
             .record_tablespaces(std::slice::from_ref(&space), &options, 15)

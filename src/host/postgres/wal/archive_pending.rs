@@ -249,7 +249,7 @@ impl Server {
 
 impl Wal<'_> {
     /// Returns the names of the files that are waiting to be archived. This call blocks.
-    pub(crate) fn waiting_for_archive(&self) -> Result<Vec<String>, Problem> {
+    pub fn waiting_for_archive(&self) -> Result<Vec<String>, Problem> {
         names_in(self.files(), &self.status_dir(), ".ready")
     }
 

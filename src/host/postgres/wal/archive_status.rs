@@ -100,7 +100,7 @@ mod tests {
         assert_eq!(found, names[3..4], "the last segment is not complete");
         server.mark_ready_for_archive(&found).expect("noted");
         assert_eq!(server.segments_without_status(), Ok(Vec::new()));
-        assert_eq!(server.waiting_for_archive(), Ok(names[2..4].to_vec()));
+        assert_eq!(server.wal().waiting_for_archive(), Ok(names[2..4].to_vec()));
     }
 
     /// Otherwise a bad block in its WAL would prevent both rewinding and reinitializing the node.

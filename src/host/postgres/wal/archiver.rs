@@ -381,8 +381,8 @@ mod tests {
     fn preserved_segment_is_not_confused_with_same_name() {
         let dir = tempfile::tempdir().expect("a directory");
         let (server, name) = (Server::example(dir.path()), "000000010000000000000001");
-        fs::create_dir(server.unarchived_dir()).expect("mkdir");
-        fs::write(server.unarchived_dir().join(name), "kept").expect("written");
+        fs::create_dir(server.wal().unarchived_dir()).expect("mkdir");
+        fs::write(server.wal().unarchived_dir().join(name), "kept").expect("written");
         for (present, is_same) in [("kept", true), ("another", false)] {
             fs::write(server.data_dir.join("pg_wal").join(name), present).expect("written");
             assert_eq!(server.restore_preserved(name).is_ok(), is_same);

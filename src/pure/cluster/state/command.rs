@@ -19,8 +19,7 @@ use crate::problem::Problem;
 
 /// A proposal. It carries its expectations about the state, so repeating it is harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-// The traits are implemented in `src/compat/command_serde.rs`.
-#[serde(deny_unknown_fields, remote = "Self")]
+#[serde(deny_unknown_fields)]
 pub enum Command {
     /// Updates a member's durable description (address, tags, version).
     SetMember {

@@ -73,3 +73,9 @@ impl LogEntry {
         }
     }
 }
+
+impl From<Command> for LogEntry {
+    fn from(command: Command) -> LogEntry {
+        LogEntry::Command(command)
+    }
+}

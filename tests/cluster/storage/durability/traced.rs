@@ -7,7 +7,7 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use surus::host::storage::journal::Journal;
+use surus_host::storage::journal::Journal;
 
 use crate::cutover::fixture::{run, script};
 use crate::disk::{self, text, unshare_mounts};

@@ -2,7 +2,7 @@
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
-use surus::host::peer::UNKNOWN_CLIENTS_MAX;
+use surus_host::peer::UNKNOWN_CLIENTS_MAX;
 
 use super::*;
 

@@ -37,7 +37,7 @@ async fn retained_wal_is_removed_once_archived() {
     assert_eq!(task.archive(&node.context, &server).await, Ok(()));
     segment(&server);
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is archived");
-    let left = (server.preserved_files(), server.waiting_for_archive());
+    let left = (server.preserved_files(), server.wal().waiting_for_archive());
     assert_eq!(left, (Ok(Vec::new()), Ok(Vec::new())));
 }
 
@@ -168,10 +168,10 @@ async fn wal_of_running_server_is_left_to_its_archiver() {
     let waiting = Ok(vec![segment(&server).to_owned()]);
     let running = Process::start(&server, "postgres", "");
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("nothing is done");
-    assert_eq!(server.waiting_for_archive(), waiting);
+    assert_eq!(server.wal().waiting_for_archive(), waiting);
     drop(running);
     archive_pending(&node.context, &server, ARCHIVE_TIMEOUT).await.expect("the WAL is archived");
-    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
 }
 
 /// The server may have an archive, and no other node has this WAL.
@@ -205,8 +205,8 @@ async fn data_is_kept_if_wal_cannot_be_archived_or_retained() {
         let server = node.context.server().expect("the node has a server");
         segment(&server);
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
-        server.mark_unfinished("basebackup").expect("marked");
-        std::fs::write(server.unarchived_dir(), "in the way").expect("written");
+        server.data().mark_unfinished("basebackup").expect("marked");
+        std::fs::write(server.wal().unarchived_dir(), "in the way").expect("written");
         let shown = format!("{operation:?}");
         execute(node.context.clone(), operation).await.ok();
         let is_there = |path: &str| node.dir.path().join(path).exists();
@@ -228,7 +228,7 @@ async fn last_segment_is_archived_once_or_else_retained_and_reported() {
         assert_eq!(archive_last_segment(context, &server, name).await.is_ok(), is_archived);
         assert_eq!(archive_last_segment(context, &server, name).await, Ok(()), "after a resume");
         assert_eq!(node.dir.path().join(name).exists(), is_archived);
-        assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+        assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
         let retained = (!is_archived).then(|| (name.to_owned(), 1));
         assert_eq!(FactAdditions::of(&context.facts(0)).unarchived_wal, retained);
     }

@@ -53,7 +53,7 @@ fn at_most_one_signal_file_remains() {
         (Signal::Standby, [true, false]),
         (Signal::None, [false, false]),
     ] {
-        server.write_signal(signal).expect("written");
+        server.data().write_signal(signal).expect("written");
         assert_eq!(left(), expected, "{signal:?}");
     }
 }
@@ -137,7 +137,8 @@ fn missing_includes_are_dropped_from_backup_copy() {
     let postgresql_conf = Some(String::from("include 'postgresql.base.conf'\n"));
     let files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
     server.write_conf_files(&files).expect("written");
-    let base = fs::read_to_string(server.config_dir().join(server.base_conf())).expect("there");
+    let base =
+        fs::read_to_string(server.config_dir().join(server.conf().base_conf())).expect("there");
     assert_eq!(base, spare.replace("include_dir = 'conf.d'\n", ""));
 }
 
@@ -184,7 +185,7 @@ fn initdb_settings_apply_with_external_config_dir() {
         let postgresql_conf = Some(String::from("include 'postgresql.base.conf'\n"));
         let files = ConfFiles { postgresql_conf, ..ConfFiles::default() };
         server.write_conf_files(&files).expect("written");
-        fs::read_to_string(server.config_dir().join(server.base_conf())).expect("there")
+        fs::read_to_string(server.config_dir().join(server.conf().base_conf())).expect("there")
     };
     let initdbs = "#include_dir = 'conf.d'\ntimezone = 'Europe/Berlin'\n";
     assert_eq!(base(initdbs), initdbs);

@@ -179,7 +179,7 @@ mod tests {
             "recovery_target_name": "here", "recovery_target_action": "pause"});
         let pitr = CustomMethod { name: "pitr".into(), no_params: true, ..method(command, conf) };
         let expected = BootstrapMarker::of_method(&pitr).at(super::super::Phase::Recovering);
-        assert_eq!(server.bootstrap_marker(), Ok(Some(expected)));
+        assert_eq!(server.data().bootstrap_marker(), Ok(Some(expected)));
         let record = server.data().restore_record().expect("read").expect("a known version");
         assert_eq!((record.command, record.destination), checksums(&pitr));
         assert_eq!(record.limits["max_connections"], "50");

@@ -26,12 +26,12 @@ async fn server_log_is_rotated_if_present() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     assert_eq!(server.rotate_server_log().await, Ok(()), "there is no log to rotate");
-    fs::write(server.log_path(), "of before").expect("written");
+    fs::write(server.log().log_path(), "of before").expect("written");
     assert_eq!(server.rotate_server_log().await, Ok(()));
-    assert!(!server.log_path().exists());
+    assert!(!server.log().log_path().exists());
     let older = dir.path().join("postgresql.log.1");
     fs::remove_file(&older).and_then(|()| fs::create_dir(&older)).expect("the rotated log exists");
-    fs::write(server.log_path(), "of before").expect("written");
+    fs::write(server.log().log_path(), "of before").expect("written");
     assert!(server.rotate_server_log().await.is_err(), "a directory is in the way");
 }
 
@@ -85,13 +85,13 @@ async fn bootstrap_phase_only_advances_until_sealed() {
         (&other, &other),
     ] {
         server.mark_bootstrap(marker).await.expect("marked");
-        assert_eq!(server.bootstrap_marker(), Ok(Some(known.clone())));
+        assert_eq!(server.data().bootstrap_marker(), Ok(Some(known.clone())));
     }
     let hba = server.write_trusting_hba("rules".into()).await.expect("written");
     assert_eq!(Path::new(&hba), trusting_hba(&server.data_dir));
     assert_eq!(fs::read_to_string(&hba).expect("the file exists"), "rules");
     server.seal().await.expect("sealed");
-    assert_eq!((server.bootstrap_marker(), Path::new(&hba).exists()), (Ok(None), false));
+    assert_eq!((server.data().bootstrap_marker(), Path::new(&hba).exists()), (Ok(None), false));
 }
 
 #[tokio::test]

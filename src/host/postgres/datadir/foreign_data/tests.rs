@@ -29,7 +29,7 @@ fn foreign_data_under_unfinished_marker_is_detected() {
     let server = Server::example(dir.path());
     let is_foreign =
         || after_restart(&server).has_foreign_data().expect("the directory is readable");
-    server.mark_unfinished("basebackup").expect("marked");
+    server.data().mark_unfinished("basebackup").expect("marked");
     put(&server, "backup_label");
     assert!(!is_foreign(), "a partial base backup has no control file");
     put(&server, "global/pg_control");
@@ -46,7 +46,7 @@ fn foreign_data_under_unfinished_marker_is_detected() {
     assert!(!is_foreign(), "pg_basebackup outlived the daemon");
     put(&server, "postmaster.opts");
     assert!(is_foreign(), "a server has run here");
-    server.mark_unfinished(COPIED).expect("marked");
+    server.data().mark_unfinished(COPIED).expect("marked");
     assert!(!is_foreign(), "the marker refers to this copy");
     put(&server, "global/new");
     let [new, control] = ["global/new", "global/pg_control"].map(|name| server.data_dir.join(name));
@@ -67,6 +67,7 @@ fn failed_marker_write_does_not_claim_foreign_data() {
     fs::write(with_suffix(&server.data_dir, ".surus-incomplete"), "basebackup\n").expect("written");
     assert_eq!(server.has_foreign_data(), Ok(true));
     server
+        .data()
         .mark_unfinished("move-aside unknown /data")
         .expect_err("the temporary file name is too long");
     assert_eq!(server.has_foreign_data(), Ok(true));
@@ -77,12 +78,15 @@ fn failed_marker_write_does_not_claim_foreign_data() {
 fn inaccessible_data_is_not_treated_as_unfinished() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
-    server.mark_unfinished("basebackup").expect("marked");
+    server.data().mark_unfinished("basebackup").expect("marked");
     put(&server, "global/1262");
     let control = server.data_dir.join("global/pg_control");
     symlink(&control, &control).expect("a symlink loop");
     assert!(after_restart(&server).has_foreign_data().is_err());
-    assert!(server.mark_unfinished("copy").is_err(), "the marker would not identify the data");
+    assert!(
+        server.data().mark_unfinished("copy").is_err(),
+        "the marker would not identify the data"
+    );
 }
 
 /// Otherwise an empty cluster would be created in place of the data. Promise P4.
@@ -91,12 +95,12 @@ fn interrupted_initdb_does_not_claim_foreign_data() {
     for (file, is_obsolete) in [("postgresql.conf", false), ("backup_label", true)] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.mark_unfinished(&BootstrapMarker::of_initdb().text()).expect("marked");
+        server.data().mark_unfinished(&BootstrapMarker::of_initdb().text()).expect("marked");
         put(&server, "global/pg_control");
         put(&server, file);
         assert_eq!(after_restart(&server).forget_initdb(), Ok(is_obsolete), "{file}");
         assert_eq!(
-            server.unfinished().expect("the marker is readable").is_none(),
+            server.data().unfinished().expect("the marker is readable").is_none(),
             is_obsolete,
             "{file}"
         );
@@ -229,7 +233,7 @@ async fn only_a_complete_manual_base_backup_is_accepted() {
     ] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());
-        server.mark_unfinished(work).expect("marked");
+        server.data().mark_unfinished(work).expect("marked");
         files.iter().chain(&["global/pg_control"]).for_each(|name| put(&server, name));
         fs::write(server.data_dir.join("backup_label"), format!("LABEL: {label}\n"))
             .expect("written");

@@ -89,7 +89,7 @@ fn lock_file_pid_is_used_only_if_it_runs_in_data_dir() {
     };
     for (named, left) in [(&one, &other), (&other, &one)] {
         assert_eq!(observed(named.pid()), (Some(named.pid()), Some(named.pid())));
-        let others = server.presence().expect("the inspection succeeds").others;
+        let others = server.postmaster().presence().expect("the inspection succeeds").others;
         assert!(others.len() == 2 && others.contains(&backend.pid()), "{others:?}");
         assert!(others.contains(&left.pid()), "{others:?}");
     }
@@ -118,9 +118,9 @@ fn only_complete_base_backup_is_marked_as_started() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let server = Server::example(dir.path());
     for (before, after) in [("rewind", "rewind"), (COPIED, STARTED)] {
-        server.mark_unfinished(before).expect("marked");
+        server.data().mark_unfinished(before).expect("marked");
         server.mark_started().expect("noted");
-        assert_eq!(server.unfinished(), Ok(Some(after.into())));
+        assert_eq!(server.data().unfinished(), Ok(Some(after.into())));
     }
 }
 
@@ -172,7 +172,7 @@ async fn markers_of_earlier_releases_are_read() {
         {
             std::fs::copy(samples.join("markers").join(name), to.join(name)).expect("copied");
         }
-        assert_eq!(server.unfinished(), Ok(Some(work.into())), "{release}");
+        assert_eq!(server.data().unfinished(), Ok(Some(work.into())), "{release}");
         let written = std::fs::read_to_string(server.data_dir.join("surus.copy")).expect("read");
         let id = server.copy_id().await.expect("the copy ID is read");
         assert_eq!(format!("{id:016x}\n"), written, "{release}");

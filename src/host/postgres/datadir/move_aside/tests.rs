@@ -112,7 +112,7 @@ async fn interrupted_move_resumes_at_same_destination() {
     let data = server.data_dir.clone();
     let begun = |tail: &str| {
         let mark = format!("move-aside {tail} {}", data.display());
-        server.mark_unfinished(&mark).expect("noted");
+        server.data().mark_unfinished(&mark).expect("noted");
     };
     fs::write(data.join("PG_VERSION"), "15").expect("written");
     let beside = home.join("data.failed");
@@ -138,7 +138,7 @@ async fn interrupted_move_resumes_at_same_destination() {
     fs::write(data.join("PG_VERSION"), "15").expect("written");
     begun("half");
     assert_eq!(server.move_aside("other").await, Ok(inside.clone()));
-    assert!(inside.join("PG_VERSION").exists() && server.unfinished() == Ok(None));
+    assert!(inside.join("PG_VERSION").exists() && server.data().unfinished() == Ok(None));
     let refused =
         server.data().check_no_moved_aside_inside().expect_err("pg_rewind would remove it");
     assert!(refused.says("pgsql_tmp.data.half was moved aside"), "{refused}");

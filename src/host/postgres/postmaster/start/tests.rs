@@ -18,7 +18,7 @@ fn start_creates_configured_directories() {
              stats_temp_directory = '{statistics}'\nlog_directory = '{log}'\n"
     );
     let files = ConfFiles { postgresql_conf: Some(conf), ..ConfFiles::default() };
-    fs::write(server.log_path(), "of before").expect("written");
+    fs::write(server.log().log_path(), "of before").expect("written");
     fs::set_permissions(&server.data_dir, PermissionsExt::from_mode(0o750)).expect("ours");
     assert_eq!(server.prepare_start(&files), Ok(9), "the log offset of this start");
     assert!(named.iter().all(|path| path.is_dir()));
@@ -117,7 +117,7 @@ fn start_withdraws_stale_archive_requests() {
     }
     server.prepare_start(&ConfFiles::default()).expect("the start is prepared");
     assert_eq!(
-        server.waiting_for_archive(),
+        server.wal().waiting_for_archive(),
         Ok(vec![names[0].to_owned()]),
         "only PostgreSQL's own request remains"
     );
@@ -249,13 +249,16 @@ fn only_orphans_are_terminated_and_get_sigquit_first() {
     let postmaster = Process::start(&server, "postgres", "");
     let is_ready = |number| at(format!("ready{number}")).exists();
     // Between fork and exec of `sleep`, there are briefly two processes with the shell's name.
-    while !(is_ready(1) && is_ready(2) && server.presence().is_ok_and(|it| it.others.len() == 2)) {
+    while !(is_ready(1)
+        && is_ready(2)
+        && server.postmaster().presence().is_ok_and(|it| it.others.len() == 2))
+    {
         std::thread::sleep(POLL_INTERVAL);
     }
-    assert_eq!(server.kill_orphans(), Ok(0));
+    assert_eq!(server.postmaster().kill_orphans(), Ok(0));
     assert!(children.iter_mut().all(Process::is_running));
     drop(postmaster);
-    assert_eq!(server.kill_orphans(), Ok(2));
+    assert_eq!(server.postmaster().kill_orphans(), Ok(2));
     assert!(children.iter_mut().all(Process::exits_successfully), "a child was killed by a signal");
 }
 
@@ -265,12 +268,12 @@ fn only_last_started_postmaster_is_recognized() {
     let server = Server::example(dir.path());
     let [one, other] = ["one", "other"].map(|_| Process::start(&server, "postgres", ""));
     assert_eq!(
-        [one.pid(), i32::MAX].map(|pid| server.was_started_by_surus(pid)),
+        [one.pid(), i32::MAX].map(|pid| server.data().was_started_by_surus(pid)),
         [Ok(false), Ok(false)]
     );
     server.data().record_started(one.pid()).expect("noted");
     assert_eq!(
-        [&one, &other].map(|it| server.was_started_by_surus(it.pid())),
+        [&one, &other].map(|it| server.data().was_started_by_surus(it.pid())),
         [Ok(true), Ok(false)]
     );
 }
@@ -303,7 +306,7 @@ fn start_discards_logs_of_earlier_starts() {
     let server = Server::example(dir.path());
     let collected = server.data_dir.join(CURRENT_LOGFILES);
     fs::write(&collected, "stderr log/of-before\n").expect("written");
-    let log = fs::File::create(server.log_path()).expect("created");
+    let log = fs::File::create(server.log().log_path()).expect("created");
     log.set_len(17 << 20).expect("a sparse file");
     assert_eq!(server.prepare_start(&ConfFiles::default()), Ok(0));
     assert!(!collected.exists());
@@ -318,7 +321,7 @@ async fn directory_of_exited_server_is_forgotten() {
     assert!(server.postmaster_handle().await.is_ok_and(|held| held.is_some()));
     drop(running);
     assert!(server.held.dir().is_some(), "its children may still use the directory");
-    assert_eq!(server.kill_orphans(), Ok(0));
+    assert_eq!(server.postmaster().kill_orphans(), Ok(0));
     assert!(server.held.dir().is_none());
 }
 

@@ -46,7 +46,7 @@ async fn server_restarted_during_stop_is_also_stopped() {
     let short = Some(Duration::from_millis(300));
     let stopped = server.stop(StopMode::Fast, short).await.expect("both are stopped");
     assert_eq!(stopped.by, StoppedBy::Kill, "the second server ignores all other signals");
-    assert_eq!(server.presence(), Ok(Presence::default()));
+    assert_eq!(server.postmaster().presence(), Ok(Presence::default()));
 }
 
 #[tokio::test]
@@ -157,7 +157,10 @@ async fn found_server_stays_tracked_after_directory_move() {
     let running = Process::start(&server, "postgres", "");
     assert!(server.postmaster_handle().await.is_ok_and(|found| found.is_some()));
     std::fs::rename(&server.data_dir, dir.path().join("moved")).expect("moved");
-    assert_eq!(server.presence().map(|found| found.postmaster), Ok(Some(running.pid())));
+    assert_eq!(
+        server.postmaster().presence().map(|found| found.postmaster),
+        Ok(Some(running.pid()))
+    );
 }
 
 /// `su` and `sudo` clear the environment, so their commands would keep running in a directory that

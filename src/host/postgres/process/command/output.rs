@@ -108,7 +108,7 @@ impl<R: AsyncRead + AsFd + Unpin> Lines<R> {
     }
 
     /// Returns the bytes after the last line terminator.
-    pub(super) fn unfinished(&self) -> &[u8] {
+    pub fn unfinished(&self) -> &[u8] {
         &self.partial
     }
 

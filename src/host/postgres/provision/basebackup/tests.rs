@@ -33,7 +33,7 @@ async fn only_fresh_copy_of_running_server_needs_backup_label() {
         server.recoverable(&control).await.expect("the copy can be inspected").is_ok()
     };
     assert!(recovers("in production").await);
-    server.mark_unfinished(COPIED).expect("marked");
+    server.data().mark_unfinished(COPIED).expect("marked");
     assert!(!recovers("in production").await && recovers("shut down").await);
     fs::write(&label, "").expect("written");
     assert!(recovers("in production").await);
@@ -112,7 +112,7 @@ async fn method_does_not_restore_over_existing_cluster() {
     let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
     let refused = result.expect_err("pg_wal exists");
     assert!(refused.says("is not empty"), "{refused}");
-    assert_eq!(server.unfinished(), Ok(None));
+    assert_eq!(server.data().unfinished(), Ok(None));
 }
 
 /// A backup with client-side compression is not a data directory.
@@ -198,5 +198,5 @@ async fn copy_is_unfinished_if_sync_fails() {
     let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
     let refused = result.expect_err("the symlink cannot be resolved");
     assert!(refused.says("could not resolve symlink"), "{refused}");
-    assert_eq!(server.unfinished(), Ok(Some("tool".into())));
+    assert_eq!(server.data().unfinished(), Ok(Some("tool".into())));
 }

@@ -43,7 +43,7 @@ async fn other_changes_to_directory_void_baseline() {
     for marker in ["delta", BASEBACKUP, "rewind", COPIED] {
         let dir = tempfile::tempdir().expect("a directory");
         let server = interrupted(dir.path()).await;
-        server.mark_unfinished(marker).expect("marked");
+        server.data().mark_unfinished(marker).expect("marked");
         assert_eq!(next_baseline(&server).await, None, "{marker}");
     }
     let dir = tempfile::tempdir().expect("a directory");

@@ -85,7 +85,7 @@ async fn restore_is_unfinished_if_sync_fails() {
     let method = CustomMethod { command, ..CustomMethod::default() };
     let refused = server.custom_bootstrap(&method, "demo").await;
     assert!(refused.expect_err("the symlink cannot be resolved").says("could not resolve symlink"));
-    let marker = server.bootstrap_marker().expect("the marker is readable");
+    let marker = server.data().bootstrap_marker().expect("the marker is readable");
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restoring));
 }
 
@@ -141,6 +141,6 @@ async fn method_must_not_replace_data_directory_with_symlink() {
     assert!(refused.says("became a symbolic link"), "{refused}");
     let restore = format!("sh -c 'echo 15 > {}/PG_VERSION'", real.display());
     assert_eq!(run(restore).await, Ok(()), "the symlink existed beforehand");
-    let marker = server.bootstrap_marker().expect("the marker is readable");
+    let marker = server.data().bootstrap_marker().expect("the marker is readable");
     assert_eq!(marker.map(|marker| marker.phase), Some(Phase::Restored));
 }

@@ -77,7 +77,7 @@ async fn promote_file_is_written_under_the_data_lock() {
 async fn crash_during_promotion_reports_the_cause() {
     let dir = tempfile::tempdir().expect("a directory");
     let (server, mut running) = server_that_exits_on_promotion(dir.path());
-    let (log, before) = (server.log_path(), "FATAL:  of before\n");
+    let (log, before) = (server.log().log_path(), "FATAL:  of before\n");
     std::fs::write(&log, before).expect("written");
     // Every promotion of a streaming standby logs this first.
     let begins = "FATAL:  terminating walreceiver process due to administrator command\n";
@@ -90,7 +90,7 @@ async fn crash_during_promotion_reports_the_cause() {
     written.expect("the thread finishes").expect("written");
     let message = promoted.expect_err("the server exited").to_string();
     let expected = "PostgreSQL exited during promotion: PANIC:  no room";
-    assert_eq!(message, format!("{expected}; see {}", server.log_path().display()));
+    assert_eq!(message, format!("{expected}; see {}", server.log().log_path().display()));
 }
 
 /// Periodic maintenance may reload a server just as it starts, which would make the start fail.

@@ -165,8 +165,8 @@ async fn missing_histories_are_written_to_pg_wal() {
         server.archive_histories_up_to(4, &Archiving::Off).await,
         Ok(HistoryArchiving::Whole)
     );
-    assert_eq!(server.history_text(2).expect("read").as_deref(), Some("1\t0/3\ta\n"));
-    assert_eq!(server.history_text(3).expect("read").as_deref(), Some(PLACEHOLDER_HISTORY));
+    assert_eq!(server.wal().history_text(2).expect("read").as_deref(), Some("1\t0/3\ta\n"));
+    assert_eq!(server.wal().history_text(3).expect("read").as_deref(), Some(PLACEHOLDER_HISTORY));
 }
 
 /// A recent copy of an old cluster lacks hundreds of histories, and each is written durably.
@@ -222,12 +222,12 @@ async fn history_has_ready_file_only_while_command_runs() {
     std::fs::write(server.wal().status_dir().join("00000003.history.done"), "").expect("write");
     let refused = server.archive_histories_up_to(3, &by("false")).await;
     assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [2]));
-    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
     let archive = dir.path().display();
     let command = by(&format!("test -f pg_wal/archive_status/%f.ready && cp %p {archive}/%f"));
     assert_eq!(server.archive_histories_up_to(3, &command).await, Ok(HistoryArchiving::Whole));
     assert_eq!(std::fs::read_to_string(file(dir.path(), 2)).expect("archived"), own);
-    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
 }
 
 /// The other server's WAL would be unusable with the leader's history.

@@ -203,7 +203,7 @@ impl Server {
 
 impl Wal<'_> {
     /// Returns the directory of the files that could not be archived.
-    pub(crate) fn unarchived_dir(&self) -> PathBuf {
+    pub fn unarchived_dir(&self) -> PathBuf {
         procfs::with_suffix(self.data_dir, ".unarchived")
     }
 

@@ -45,14 +45,14 @@ async fn rejected_wal_is_preserved_and_archived_later() {
     let to = archive.display();
     let working_command = format!("cp %p {to}/%f");
     let failing_command = format!("case %f in *1) cp %p {to}/%f;; *) false;; esac");
-    let waiting = server.waiting_for_archive().expect("read");
+    let waiting = server.wal().waiting_for_archive().expect("read");
     assert_eq!(waiting, names);
     let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await.expect("handed");
     assert_eq!((&outcome.archived[..], &outcome.left[..]), (&names[..1], &names[1..]));
-    assert_eq!(server.waiting_for_archive().expect("read"), names[1..]);
+    assert_eq!(server.wal().waiting_for_archive().expect("read"), names[1..]);
     let preserved_dir =
         server.preserve_unarchived(&outcome.left, Originals::Stay).await.expect("kept");
-    assert_eq!(server.waiting_for_archive(), Ok(Vec::new()));
+    assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
     fs::write(server.data_dir.join("pg_wal").join(&names[1]), "recycled").expect("write");
     assert_eq!(server.preserved_files().expect("read"), names[1..]);
     assert_eq!(offer(&server, "false").await.left, names[1..]);
@@ -86,7 +86,10 @@ async fn only_unneeded_segments_of_backlog_are_moved() {
     let (files, wal) = (server.files(), server.wal());
     assert_eq!(names_in(files, &wal.wal_dir(), "").expect("read"), names[20..]);
     assert_eq!(names_in(files, &wal.status_dir(), ".done").expect("read"), names[20..]);
-    assert_eq!((server.waiting_for_archive(), server.unfinished()), (Ok(Vec::new()), Ok(None)));
+    assert_eq!(
+        (server.wal().waiting_for_archive(), server.data().unfinished()),
+        (Ok(Vec::new()), Ok(None))
+    );
 }
 
 /// The server stays stopped meanwhile, and the rest can be archived while it runs.
@@ -193,7 +196,7 @@ async fn preserved_wal_of_earlier_cluster_is_not_overwritten() {
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
     let (wal, preserved_dir) =
-        (server.data_dir.join("pg_wal").join(&name), server.unarchived_dir());
+        (server.data_dir.join("pg_wal").join(&name), server.wal().unarchived_dir());
     let names = [name.clone()];
     for (content, originals) in [
         ("first", Originals::Stay),
@@ -218,9 +221,9 @@ async fn marker_of_interrupted_move_is_kept() {
     let server = Server::example(dir.path());
     let waiting = [segment(&server, 1)];
     let mark = format!("move-aside failed {}", server.data_dir.display());
-    server.mark_unfinished(&mark).expect("noted");
+    server.data().mark_unfinished(&mark).expect("noted");
     server.preserve_unarchived(&waiting, Originals::Go).await.expect("kept");
-    assert_eq!(server.unfinished(), Ok(Some(mark)));
+    assert_eq!(server.data().unfinished(), Ok(Some(mark)));
     assert_eq!(server.preserved_files().expect("read"), waiting);
 }
 
@@ -233,12 +236,15 @@ async fn removal_marker_is_written_under_the_data_lock() {
     let (waiting, observer) = ([segment(&server, 1)], server.clone());
     let earlier = server.held.changing(move || {
         std::thread::sleep(Duration::from_millis(300));
-        observer.unfinished()
+        observer.data().unfinished()
     });
     let (earlier_marker, kept) =
         tokio::join!(earlier, server.preserve_unarchived(&waiting, Originals::Go));
     kept.expect("kept");
-    assert_eq!((earlier_marker, server.unfinished()), (Ok(Ok(None)), Ok(Some(CLEARING.into()))));
+    assert_eq!(
+        (earlier_marker, server.data().unfinished()),
+        (Ok(Ok(None)), Ok(Some(CLEARING.into())))
+    );
 }
 
 #[tokio::test]
@@ -247,8 +253,8 @@ async fn wal_is_moved_under_the_data_lock() {
     let server = Server::example(dir.path());
     let name = segment(&server, 1);
     let (from, to) =
-        (server.data_dir.join("pg_wal").join(&name), server.unarchived_dir().join(&name));
-    fs::create_dir(server.unarchived_dir()).expect("mkdir");
+        (server.data_dir.join("pg_wal").join(&name), server.wal().unarchived_dir().join(&name));
+    fs::create_dir(server.wal().unarchived_dir()).expect("mkdir");
     let (names, how) = ([name], Preservation::of(Originals::Go));
     let step = RunningStep::begin(Step::Archiving);
     let moves = server.preserve_batch(&names, &how, &step);
@@ -267,7 +273,7 @@ async fn archiving_stops_after_two_consecutive_failures() {
     let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
     let attempt_log = dir.path().join("asked");
     let failing_command = format!("echo %f >> {}; false", attempt_log.display());
-    let waiting = server.waiting_for_archive().expect("read");
+    let waiting = server.wal().waiting_for_archive().expect("read");
     let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await;
     assert_eq!(outcome.expect("offered").left, names);
     assert_eq!(fs::read_to_string(attempt_log).expect("asked").lines().count(), 2);

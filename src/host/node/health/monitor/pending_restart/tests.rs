@@ -30,7 +30,7 @@ async fn pending_settings_query_is_retried_until_it_succeeds() {
 async fn server_reading_other_config_file_is_pending_restart() {
     let node = FakeNode::new("");
     let server = node.context.server().expect("the node has a server");
-    std::fs::write(server.conf_file(), "").expect("written");
+    std::fs::write(server.conf().conf_file(), "").expect("written");
     let is_pending = async |reads: &Path| {
         let reads = reads.display().to_string();
         let answer = move |query: &str| match query.contains("config_file") {
@@ -43,7 +43,8 @@ async fn server_reading_other_config_file_is_pending_restart() {
     let link = node.dir.path().join("link");
     symlink(&server.data_dir, &link).expect("a link");
     assert!(
-        !is_pending(&server.conf_file()).await && !is_pending(&link.join("postgresql.conf")).await
+        !is_pending(&server.conf().conf_file()).await
+            && !is_pending(&link.join("postgresql.conf")).await
     );
     assert!(is_pending(&server.data_dir.join("main.conf")).await);
 }
