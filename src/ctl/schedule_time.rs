@@ -1,7 +1,7 @@
 //! Parses the time that an operator gives for a scheduled change: `now` or a timestamp. A timestamp
 //! without an offset is in local time.
 use jiff::tz::TimeZone;
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 
 use super::{Outcome, prompt};
 use surus_pure::patroni::admin::schedule::resolve;
@@ -16,7 +16,7 @@ pub fn given_or_prompted(
         Some(text) => text.to_owned(),
         None if force => return Ok(None),
         None => {
-            let hour = Zoned::now().checked_add(SignedDuration::from_hours(1));
+            let hour = ZonedDateTime::now().checked_add(SignedDuration::from_hours(1));
             let example = hour.map(|at| at.strftime("%Y-%m-%dT%H:%M").to_string());
             let example = example.unwrap_or_default();
             let question = format!("When should the {action} take place (e.g. {example} ) ");

@@ -2,7 +2,7 @@
 use std::collections::BTreeSet;
 use std::thread;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde_json::Value;
 
 use crate::ctl::Outcome;
@@ -119,12 +119,12 @@ fn keep_only_site(body: &mut Cluster, site: &str) -> bool {
 
 /// Returns the local time in the format used in messages.
 pub fn now() -> String {
-    Zoned::now().strftime("%Y-%m-%d %H:%M:%S.%6f").to_string()
+    ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S.%6f").to_string()
 }
 
 /// Returns the local time to the second, for `list --timestamp` and the error rows of `query`.
 pub fn now_s() -> String {
-    Zoned::now().strftime("%Y-%m-%d %H:%M:%S").to_string()
+    ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S").to_string()
 }
 
 /// Formats the complete listing of one cluster, including the footer.

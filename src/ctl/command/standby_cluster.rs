@@ -5,7 +5,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use serde_json::{Value, json};
 
 use crate::ctl::args::{DemoteCluster, PromoteCluster};
@@ -185,7 +185,7 @@ fn duration(text: &str) -> Outcome<Duration> {
 
 /// Returns Patroni's final line, e.g. `2026-11-22 10:00:00 cluster is successfully promoted`.
 fn successfully(what: &str) -> String {
-    format!("{} cluster is successfully {what}", Zoned::now().strftime("%Y-%m-%d %H:%M:%S"))
+    format!("{} cluster is successfully {what}", ZonedDateTime::now().strftime("%Y-%m-%d %H:%M:%S"))
 }
 
 /// Returns the message printed after a demotion, including the handover token for the other site.

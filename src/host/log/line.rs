@@ -3,7 +3,7 @@ use std::fmt;
 use std::process;
 use std::thread;
 
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 use jiff::fmt::strtime;
 use serde_json::{Map, Value};
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -53,7 +53,13 @@ impl Line {
         Value::Object(line).to_string()
     }
 
-    fn value(&self, field: LogField, now: &Zoned, meta: &Metadata<'_>, message: &str) -> String {
+    fn value(
+        &self,
+        field: LogField,
+        now: &ZonedDateTime,
+        meta: &Metadata<'_>,
+        message: &str,
+    ) -> String {
         match field {
             LogField::Time => time(now, self.dateformat.as_deref()),
             LogField::Milliseconds => now.millisecond().to_string(),
@@ -82,7 +88,7 @@ where
         let mut message = String::new();
         context.format_fields(Writer::new(&mut message), event)?;
         // Read the clock once per line. Otherwise the milliseconds could belong to the next second.
-        let now = Zoned::now();
+        let now = ZonedDateTime::now();
         let line = self.render(|field| self.value(field, &now, event.metadata(), &message));
         let prefix = if self.has_priority { journal::prefix(level(event.metadata())) } else { "" };
         writeln!(writer, "{prefix}{line}")
@@ -112,7 +118,7 @@ pub(super) fn level(meta: &Metadata<'_>) -> &'static str {
     }
 }
 
-fn time(now: &Zoned, dateformat: Option<&str>) -> String {
+fn time(now: &ZonedDateTime, dateformat: Option<&str>) -> String {
     let custom = dateformat.and_then(|form| strtime::format(form, now).ok());
     custom.unwrap_or_else(|| {
         let seconds = now.strftime("%Y-%m-%d %H:%M:%S");
@@ -146,7 +152,7 @@ mod tests {
     /// Tools that parse Patroni's log expect the level after 24 characters.
     #[test]
     fn timestamp_uses_python_format_by_default() {
-        let at: Zoned = "2026-01-31T07:05:00.123+01:00[+01:00]".parse().expect("a time");
+        let at: ZonedDateTime = "2026-01-31T07:05:00.123+01:00[+01:00]".parse().expect("a time");
         assert_eq!(time(&at, None), "2026-01-31 07:05:00,123");
         assert_eq!(time(&at, Some("%H:%M %z")), "07:05 +0100");
     }

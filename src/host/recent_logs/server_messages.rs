@@ -4,7 +4,7 @@
 //! its English beginning is listed here, or if it reports a PANIC or the failure of a process.
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use crate::log::redact::redact;
 use crate::postgres::postmaster::server_log::cause::is_child_exit;
@@ -101,10 +101,13 @@ fn time(prefix: &str, zones: &[TimeZone]) -> Option<Timestamp> {
         if name.starts_with(['+', '-']) {
             return format!("{local}{name}").parse().ok();
         }
-        let is_named = |time: &Zoned| time.strftime("%Z").to_string() == name;
+        let is_named = |time: &ZonedDateTime| time.strftime("%Z").to_string() == name;
         let zoned = match name {
-            "UTC" | "GMT" => local.to_zoned(TimeZone::UTC).ok(),
-            _ => zones.iter().filter_map(|it| local.to_zoned(it.clone()).ok()).find(is_named),
+            "UTC" | "GMT" => local.to_zoned_datetime(TimeZone::UTC).ok(),
+            _ => zones
+                .iter()
+                .filter_map(|it| local.to_zoned_datetime(it.clone()).ok())
+                .find(is_named),
         };
         zoned.map(|time| time.timestamp())
     })

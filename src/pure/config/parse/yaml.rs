@@ -96,7 +96,7 @@ fn collect_values(raw: &Spanned<Raw>, text: &str, values: &mut BTreeMap<usize, u
         Raw::List(items) => items.iter().for_each(|item| collect_values(item, text, values)),
         Raw::Map(pairs) => pairs.iter().for_each(|(_, it)| collect_values(it, text, values)),
         Raw::Scalar(Value::Null) => {}
-        Raw::Scalar(_) | Raw::Infinite => {
+        Raw::Scalar(_) | Raw::OutOfRange => {
             let Some(Range { start, end }) = bytes_of(&raw.referenced) else { return };
             let before = text.get(..start).unwrap_or_default().trim_ascii_end();
             values.insert(if before.ends_with(['[', ',']) { start + 1 } else { before.len() }, end);
@@ -125,6 +125,7 @@ fn parse_raw(text: &str) -> Result<Spanned<Raw>, Box<serde_saphyr::Error>> {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
         emit_comments: false,
         legacy_octal_numbers: true,
+        lowercase_radix_prefixes_only: true,
         non_finite_float_policy: serde_saphyr::NonFiniteFloatPolicy::PassThrough,
         with_snippet: false,
     };
@@ -171,7 +172,7 @@ impl TreeBuilder<'_> {
         }
         let kind = match raw.value {
             Raw::Scalar(value) => Kind::Scalar(as_yaml_1_1(value, self.spelling(&raw.defined))),
-            Raw::Infinite => {
+            Raw::OutOfRange => {
                 Kind::Scalar(Value::from(self.spelling(&raw.defined).unwrap_or_default().trim()))
             }
             Raw::List(items) => {
@@ -308,8 +309,8 @@ fn as_yaml_1_1(value: Value, spelling: Option<&str>) -> Value {
 /// The parser's output before locations are resolved.
 enum Raw {
     Scalar(Value),
-    /// `.inf`, or a number that overflows, such as the password `12e345`. Patroni reads a string.
-    Infinite,
+    /// `.inf`, or a number that overflows, such as the password `12e345`. It stays as written.
+    OutOfRange,
     List(Vec<Spanned<Raw>>),
     Map(Vec<RawPair>),
 }
@@ -349,9 +350,17 @@ impl<'de> Visitor<'de> for RawVisitor {
         Ok(Raw::Scalar(value.into()))
     }
 
+    fn visit_i128<E>(self, _: i128) -> Result<Raw, E> {
+        Ok(Raw::OutOfRange)
+    }
+
+    fn visit_u128<E>(self, _: u128) -> Result<Raw, E> {
+        Ok(Raw::OutOfRange)
+    }
+
     fn visit_f64<E>(self, value: f64) -> Result<Raw, E> {
         let number = serde_json::Number::from_f64(value);
-        Ok(number.map_or(Raw::Infinite, |number| Raw::Scalar(Value::Number(number))))
+        Ok(number.map_or(Raw::OutOfRange, |number| Raw::Scalar(Value::Number(number))))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Raw, E> {

@@ -71,7 +71,7 @@ fn json_fields(section: &Section, is_used: bool) -> Vec<(String, LogField)> {
 
 fn dateformat(section: &Section) -> Option<String> {
     let text = section.filled_text("dateformat")?;
-    let any = Timestamp::UNIX_EPOCH.to_zoned(TimeZone::UTC);
+    let any = Timestamp::UNIX_EPOCH.to_zoned_datetime(TimeZone::UTC);
     let usable = strtime::format(&text, &any).inspect_err(|error| {
         section
             .warn("dateformat", format!("{error}; Patroni's default time format is used instead"));

@@ -115,3 +115,12 @@ fn parser_errors_omit_advice_for_programmers() {
     assert!(two.contains("documents") && !two.contains("from_str"), "{two}");
     assert_eq!(value(" \n"), Ok(Value::Null));
 }
+
+/// Any of these can be a password.
+#[test]
+fn digits_that_are_no_number_in_range_stay_as_written() {
+    let long = "123456789012345678901234567890";
+    for written in [long, &format!("-{long}"), &long.repeat(2), "0x1234567890abcdef12", "0Xab"] {
+        assert_eq!(value(written), Ok(Value::from(written)));
+    }
+}
