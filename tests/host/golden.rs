@@ -16,7 +16,6 @@ use surus_host::postgres::Server;
 use surus_host::storage::journal::Journal;
 use surus_host::storage::load::restored;
 use surus_host::storage::raft_log::SledLog;
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::config::ReplicaMethod;
@@ -207,7 +206,7 @@ fn fault_reports_of_0_9_0_keep_their_facts() {
         let Ok(PeerMessage::Facts(facts)) = check_peer_message(line.as_bytes(), 1) else {
             panic!("not a valid report: {line}");
         };
-        let read = json!(FactAdditions::of(&facts));
+        let read = json!(facts);
         assert_eq!(read.pointer(path), Some(&value), "{path}");
         let sent: Value = line.parse().expect("valid JSON");
         let name = path.split('/').nth(1).expect("the name of a fact");
@@ -237,7 +236,7 @@ fn fault_reports_of_0_10_0_keep_their_facts() {
             panic!("not a valid report: {line}");
         };
         let sent: Value = line.parse().expect("valid JSON");
-        let read = json!(FactAdditions::of(&facts));
+        let read = json!(facts);
         assert_eq!(read.get(name), Some(&sent["facts"][name]), "{name}");
     }
 }

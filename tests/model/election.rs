@@ -12,7 +12,7 @@ use std::hash::{Hash, Hasher};
 use serde_json::json;
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
-use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
 use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -174,7 +174,7 @@ impl State {
 
     fn failed_primary(&self) -> Facts {
         let mut facts = Facts { state: PgState::StartFailed, ..self.starting_primary() };
-        FactAdditions::of_mut(&mut facts).wal_end = Some((1, lsn(self.commits_of(PRIMARY))));
+        facts.wal_end = Some((1, lsn(self.commits_of(PRIMARY))));
         facts
     }
 }

@@ -1,5 +1,4 @@
 //! Checks that `surus doctor` advises discarding a member's data only if the primary has it all.
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::failure::{Failure, FailureKind};
 use surus_pure::config::{Config, load};
 use surus_pure::doctor;
@@ -19,14 +18,14 @@ fn dispensable(world: &World, host: &Host, config: &Config) -> Vec<String> {
     let mut view = daemon.core.view(now);
     for report in view.facts.values_mut() {
         let failure = Failure { kind: FailureKind::Start, error: String::new() };
-        FactAdditions::of_mut(&mut report.facts).failure = Some(failure);
+        report.facts.failure = Some(failure);
     }
     let snapshot = Snapshot { view: &view, local: &local, dynamic, config, now };
     let found = doctor::findings(&snapshot, None, true).into_iter();
     let found = found.filter(|it| it.remedy.contains("ctl reinit"));
     let names: Vec<String> = found.filter_map(|it| it.member).collect();
     for report in view.facts.values().filter(|it| names.contains(&it.facts.name)) {
-        assert!(!FactAdditions::of(&report.facts).step.is_some_and(|it| it.is_progressing()));
+        assert!(!report.facts.step.is_some_and(|it| it.is_progressing()));
     }
     names
 }

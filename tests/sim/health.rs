@@ -1,5 +1,4 @@
 //! Tests the health rule with every symptom, and with the harmless errors that resemble them.
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::cluster::failover::health::errors::{DiskError, LoginError};
 use surus_sim::engine::world::World;
@@ -61,7 +60,7 @@ fn outcome(world: &mut World, at: usize) -> (Option<Symptom>, bool) {
     while world.now() < END_MS {
         step(world);
         let facts = world.hosts[at].daemon.as_ref().and_then(|daemon| daemon.published.as_ref());
-        let outage = facts.and_then(|facts| FactAdditions::of(facts).outages.first());
+        let outage = facts.and_then(|facts| facts.outages.first());
         reported = reported.or(outage.map(|it| it.symptom));
     }
     (reported, epoch(world) != first)

@@ -38,7 +38,7 @@ const PURE: Rows = &[
     ("postgres", "config keepalive"),
     ("config", "postgres"),
     ("config/section/restore", "cluster/cutover/Restore"),
-    ("config/section/tags", "postgres shared cluster/facts/FactAdditions"),
+    ("config/section/tags", "postgres shared"),
     ("cluster", "postgres config shared"),
     ("cluster/cutover/change", "postgres config shared patroni/format/strip_output"),
     ("cluster/standby_cluster/peer", "postgres config patroni/format/units"),
@@ -307,7 +307,6 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("statvfs", "host/os/disk_space", "use `DiskSpace::of`"),
     ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
     ("state_additions", "pure/cluster/failover/timelines pure/cluster/state", USE_ACCESSOR),
-    ("fact_additions", "pure/config/section/tags pure/cluster/facts", USE_ACCESSOR),
     ("cutover_work", "pure/operation pure/machine/stack/root", "execute `directives` instead"),
 ];
 const USE_ACCESSOR: &str = "use the functions `of` and `of_mut` of its type";

@@ -15,9 +15,8 @@ use bootstrap_facts::BootstrapFacts;
 use surus_pure::chart::Name;
 use surus_pure::cluster::consistency;
 use surus_pure::cluster::facts::failure::{Failure, FailureKind};
-use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
 use surus_pure::cluster::failover::health::report::add_outage;
-use surus_pure::cluster::failover::last_leader::LastLeader;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::retention::retains_old_wal;
 use surus_pure::cluster::state::{ClusterState, Purpose};
@@ -38,43 +37,28 @@ fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
     has_declined(*at, ttl_ms, clock::now()).then(|| wall.clone())
 }
 
-/// Sets the [`FactAdditions`] of a finished report. An idle member's report has none.
-fn fill_additions(facts: &mut Facts, seen: &LocalState) {
-    if facts.sql.as_ref().is_some_and(retains_old_wal) {
-        FactAdditions::of_mut(facts).wal_space = seen.wal_space;
-    }
-    if let Some(end) = seen.server.wal_end {
-        FactAdditions::of_mut(facts).wal_end = Some(end);
-    }
+/// Adds the facts that an idle member's report omits.
+fn add_activities(facts: &mut Facts, seen: &LocalState) {
+    facts.wal_space = seen.wal_space.filter(|_| facts.sql.as_ref().is_some_and(retains_old_wal));
+    facts.wal_end = seen.server.wal_end;
     if let Some(activity) = &seen.remote_hosts.activity {
-        FactAdditions::of_mut(facts).remote_activity = Some(activity.clone());
-        FactAdditions::of_mut(facts).unlisted_primary_responds =
-            seen.remote_hosts.unlisted.responds();
+        facts.remote_activity = Some(activity.clone());
+        facts.unlisted_primary_responds = seen.remote_hosts.unlisted.responds();
     }
-    if let Some(step) = crate::progress::current() {
-        FactAdditions::of_mut(facts).step = Some(step);
-    }
-    if let Some(activity) = seen.standby.activity() {
-        FactAdditions::of_mut(facts).supervision = Some(activity);
-    }
+    facts.step = crate::progress::current();
+    facts.supervision = seen.standby.activity();
     seen.preparation.describe(facts, clock::now());
-    if let Some(sqlstate) = seen.server.sqlstate.as_ref().filter(|_| facts.sql_failure.is_some()) {
-        FactAdditions::of_mut(facts).sqlstate = Some(sqlstate.clone());
-    }
-    if seen.server.failures.confirmations.have_stopped {
-        FactAdditions::of_mut(facts).lacks_confirmation = true;
-    }
-    if let Some(count) = seen.server.failures.waiting_commits.filter(|_| facts.sql.is_some()) {
-        FactAdditions::of_mut(facts).waiting_commits = Some(count);
-    }
+    facts.sqlstate = seen.server.sqlstate.clone().filter(|_| facts.sql_failure.is_some());
+    facts.lacks_confirmation = seen.server.failures.confirmations.have_stopped;
+    facts.waiting_commits = seen.server.failures.waiting_commits.filter(|_| facts.sql.is_some());
     seen.server.outages.values().for_each(|outage| add_outage(facts, outage.clone()));
     seen.remarks.add_events(facts, clock::now());
 }
 
-/// Adds the error that applies now to a finished report. `cluster` is the system identifier.
+/// Adds the error that applies now to a report. `cluster` is the system identifier.
 fn add_failure(facts: &mut Facts, seen: &mut LocalState, cluster: Option<&str>) {
     let (failures, attempt) = (&mut seen.server.failures, &seen.shown.failure);
-    failures.is_superseded |= FactAdditions::of(facts).step.is_some_and(|it| it.is_progressing());
+    failures.is_superseded |= facts.step.is_some_and(|it| it.is_progressing());
     let stalled = failures.build_stalled.as_ref().map(|it| it.sentence.clone());
     let (kind, error) = match (&failures.start, &failures.wal_removed) {
         _ if seen.node_state == Some(State::Blocked) => {
@@ -93,12 +77,10 @@ fn add_failure(facts: &mut Facts, seen: &mut LocalState, cluster: Option<&str>) 
         }
         _ => (FailureKind::Other, Some(attempt.clone())),
     };
-    if let Some(error) = error {
-        FactAdditions::of_mut(facts).failure = Some(Failure { kind, error });
-    }
+    facts.failure = error.map(|error| Failure { kind, error });
 }
 
-/// Adds the evidence that a standby cannot follow its source to a finished report.
+/// Adds the evidence that a standby cannot follow its source to a report.
 fn add_contradictions(facts: &mut Facts, seen: &LocalState, cluster: &ClusterState) {
     let mut known = seen.server.contradictions.clone();
     if let Some(fault) = seen.server.failures.source.as_ref().filter(|_| cluster.standby.is_some())
@@ -122,9 +104,7 @@ impl NodeContext {
             return own;
         };
         // Without the hold, a refused promotion would take effect later (P1).
-        if let Some(hold) = FactAdditions::of(published).promotion_hold {
-            FactAdditions::of_mut(&mut own).promotion_hold = Some(hold);
-        }
+        own.promotion_hold = published.promotion_hold;
         if let (Some(sql), Some(previous)) = (&mut own.sql, &published.sql) {
             sql.carry_over_waits(previous);
         }
@@ -191,39 +171,28 @@ impl NodeContext {
             logical_slots_ready,
             detached_at: self.flows.borrow().detached_at(),
             failed_timeline: self.flows.borrow().failed_timeline(),
-            last_leader: LastLeader::default(),
             certificate: self.rest.own_fingerprint(),
             log_write_us_max: self.view().raft.fsync_max_us,
             phase_ms: self.since_last_transition(),
             remarks,
-            lacks_quorum: false,
             version: env!("CARGO_PKG_VERSION").to_string(),
+            ..Facts::default()
         };
         self.finish_report(&mut facts, &mut seen);
         facts
     }
 
-    /// Adds the [`FactAdditions`] to a report.
+    /// Adds the activities, the waits and the errors to a report.
     fn finish_report(&self, facts: &mut Facts, seen: &mut LocalState) {
-        fill_additions(facts, seen);
+        add_activities(facts, seen);
         if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
-            FactAdditions::of_mut(facts).reloads = Some(seen.reloads);
+            facts.reloads = Some(seen.reloads);
         }
-        self.add_waits(facts);
+        facts.waiting_flow =
+            waiting_flow(self.machines.borrow().values().map(|(_, view)| view), clock::now());
+        facts.commands = crate::progress::commands::long_running();
         add_failure(facts, seen, self.view().cluster.system_identifier());
         add_contradictions(facts, seen, &self.view().cluster);
-    }
-
-    /// Adds the waiting flow and the long-running commands to a finished report.
-    fn add_waits(&self, facts: &mut Facts) {
-        let machines = self.machines.borrow();
-        if let Some(flow) = waiting_flow(machines.values().map(|(_, view)| view), clock::now()) {
-            FactAdditions::of_mut(facts).waiting_flow = Some(flow);
-        }
-        let commands = crate::progress::commands::long_running();
-        if !commands.is_empty() {
-            FactAdditions::of_mut(facts).commands = commands;
-        }
     }
 
     /// Returns the state of the `node` flow, or `cutover` while that flow replaces it.

@@ -17,7 +17,6 @@ use crate::node::standby_cluster::remote_monitor;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::cluster::divergence::{Collision, Counterpart, Verdict, decide};
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby_cluster::remote::leader_lacks_timeline;
@@ -174,9 +173,7 @@ async fn collision(
     let mut known = context.seen.borrow().server.contradictions.clone();
     // A stopped server is not polled, so it has not adopted the latest findings.
     let report = context.reports(&view).named(&source.member);
-    known
-        .ahead
-        .extend(report.iter().flat_map(|it| FactAdditions::of(it).contradictions.ahead.clone()));
+    known.ahead.extend(report.iter().flat_map(|it| it.contradictions.ahead.clone()));
     let is_disputed = is_rewinding && known.disputes(copy, timeline);
     let observed = Collision {
         cluster: &view.cluster,

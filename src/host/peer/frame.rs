@@ -185,7 +185,6 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
     use raft::eraftpb::Entry;
-    use surus_pure::cluster::facts::FactAdditions;
 
     #[test]
     fn peer_messages_of_0_6_0_are_accepted() {
@@ -194,9 +193,8 @@ mod tests {
         for line in sample.expect("the file exists").lines() {
             let message = check_peer_message(line.as_bytes(), 1).expect("a valid message");
             if let PeerMessage::Facts(facts) = message {
-                let added = FactAdditions::of(&facts);
-                has_space |= added.wal_space.is_some_and(|it| 0 < it.free && it.free < it.size);
-                exit_reasons.extend(added.exit_reason.clone());
+                has_space |= facts.wal_space.is_some_and(|it| 0 < it.free && it.free < it.size);
+                exit_reasons.extend(facts.exit_reason.clone());
             }
         }
         assert!(has_space, "no report has wal_space");
@@ -210,7 +208,7 @@ mod tests {
         for line in sample.expect("the file exists").lines() {
             let message = check_peer_message(line.as_bytes(), 1).expect("a valid message");
             if let PeerMessage::Facts(facts) = message {
-                has_step |= FactAdditions::of(&facts).step.is_some();
+                has_step |= facts.step.is_some();
             }
         }
         assert!(has_step, "no report has a step");
@@ -241,7 +239,7 @@ mod tests {
                 panic!("not a valid report: {line}");
             };
             let sent: serde_json::Value = line.parse().expect("JSON");
-            let read = serde_json::json!(FactAdditions::of(&facts));
+            let read = serde_json::json!(facts);
             assert_eq!(read.get(name), Some(&sent["facts"][name]), "{name}");
         }
     }

@@ -10,9 +10,9 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use super::divergence::Verdict;
+use super::facts::Facts;
 use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy, Stage, Stuck};
 use super::facts::sql::SqlFacts;
-use super::facts::{FactAdditions, Facts};
 use super::state::{ClusterState, CopyId, FailoverRequest};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::position::replay_limit;
@@ -48,7 +48,7 @@ pub fn review(
     }
     let others = || earlier.iter().filter_map(|facts| Polled::of(facts));
     let polled = |name: &str| std::iter::once(own).chain(others()).find(|it| it.name == name);
-    let reported = earlier.iter().flat_map(|facts| &FactAdditions::of(facts).contradictions.ahead);
+    let reported = earlier.iter().flat_map(|facts| &facts.contradictions.ahead);
     let kept = known.ahead.iter().chain(reported).filter(|it| still_applies(it, cluster, polled));
     let is_primary = !own.sql.in_recovery && cluster.leader() == Some(own.name);
     let epoch = cluster.lease.as_ref().map(|lease| lease.epoch).filter(|_| is_primary);
@@ -205,7 +205,7 @@ pub(crate) fn verdict<'a>(
 ) -> Verdict<Contradiction<'a>> {
     let Some(sql) = &member.sql else { return Verdict::Unknown };
     let polled = Polled { name: &member.name, copy: member.copy, sql };
-    let known = |report: &'a Facts| &FactAdditions::of(report).contradictions;
+    let known = |report: &'a Facts| &report.contradictions;
     let of_leader = reports.iter().copied().filter(|it| leader == Some(&it.name));
     let mut reports = std::iter::once(member).chain(of_leader);
     match reports.find_map(|report| Contradiction::among(known(report), polled, leader)) {
@@ -217,7 +217,7 @@ pub(crate) fn verdict<'a>(
 
 /// Returns where the replay of a running standby rejects its WAL, if it does.
 pub(crate) fn stuck(member: &Facts) -> Option<Stuck> {
-    FactAdditions::of(member).contradictions.stuck.filter(|_| member.sql.is_some())
+    member.contradictions.stuck.filter(|_| member.sql.is_some())
 }
 
 /// Returns true if the member has diverged or cannot replay its WAL.
@@ -279,10 +279,10 @@ pub fn wal_to_protect<'a>(
     (!may_be_elected && !has_peer_as_leader && !is_overwritten).then_some(&entry.standby)
 }
 
-/// Adds `known` to a finished report, with a notice for the member list.
+/// Adds `known` to a report, with a notice for the member list.
 pub fn add_to_report(known: &Contradictions, cluster: &ClusterState, facts: &mut Facts) {
     if !known.is_empty() {
-        FactAdditions::of_mut(facts).contradictions = known.clone();
+        facts.contradictions = known.clone();
         let notice = Contradiction::of(facts, cluster).map(|it| it.to_string());
         facts.remarks.extend(notice);
     }

@@ -1,6 +1,5 @@
 //! The facts that a node reports about itself. They are soft state that is sent by gossip and never
 //! stored in the Raft log.
-mod additions;
 pub mod candidacy;
 pub mod contradiction;
 mod data_directory;
@@ -8,6 +7,7 @@ pub mod failure;
 pub mod outage;
 pub mod poll_sequence;
 pub(super) mod pooler;
+pub mod promotion_hold;
 pub mod remote_activity;
 pub mod slot_gap;
 pub mod sql;
@@ -16,7 +16,10 @@ pub mod wait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use super::failover::last_leader::LastLeader;
+use super::progress::StepReport;
+use super::slots::retention::Space;
 use super::state::CopyId;
 use super::{Millis, RaftId};
 use crate::config::Tags;
@@ -24,15 +27,23 @@ use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
-use outage::Component;
+use candidacy::Candidacy;
+use contradiction::Contradictions;
+use failure::Failure;
+use outage::{Component, Outage};
 use pooler::PoolerFacts;
+use promotion_hold::HoldRecord;
+use remote_activity::Activity;
+use slot_gap::SlotGap;
 use sql::{SqlFacts, SqlFailure};
+use wait::{CommandReport, WaitingFlow};
 
-pub use additions::FactAdditions;
 pub use data_directory::DataDirectory;
 
-/// A node's latest report about itself. The receiver records its arrival time. A new field belongs
-/// in [`FactAdditions`].
+/// A node's latest report about itself. The receiver records its arrival time.
+///
+/// A member of an earlier version does not send a new field. Such a field therefore needs a default
+/// that means "unknown", and is omitted while it has that default.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Facts {
     /// The sender's Raft ID.
@@ -67,7 +78,6 @@ pub struct Facts {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pooler: Option<Box<PoolerFacts>>,
     /// The effective tags (`nofailover`, `failover_priority`, `clonefrom`, …).
-    #[serde(flatten, with = "tags_and_additions")]
     pub tags: Tags,
     /// Settings that are pending a restart, by name, with their old and new values.
     pub pending_restart: Map<String, Value>,
@@ -119,8 +129,7 @@ pub struct Facts {
     /// Whether the storage has an outage, or a standby has no space for another WAL segment.
     #[serde(default)]
     pub disk_hangs: bool,
-    /// Whether the server has any other outage. Earlier versions read only these two flags, and
-    /// [`FactAdditions::outages`] has the symptoms.
+    /// Whether the server has any other outage. `outages` has the symptoms.
     #[serde(default)]
     pub postmaster_hangs: bool,
     /// Number of permanent logical slots whose consumers could continue on this node.
@@ -154,41 +163,105 @@ pub struct Facts {
     pub lacks_quorum: bool,
     /// Version of Surus that the node runs.
     pub version: String,
-}
-
-impl FactAdditions {
-    pub fn of(facts: &Facts) -> &FactAdditions {
-        &facts.tags.fact_additions
-    }
-
-    /// Returns the fields for writing. Assigning to `facts.tags` resets them.
-    pub fn of_mut(facts: &mut Facts) -> &mut FactAdditions {
-        &mut facts.tags.fact_additions
-    }
-}
-
-/// Encodes [`FactAdditions`] as top-level keys of a report, and not as tags.
-mod tags_and_additions {
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::{FactAdditions, Tags};
-
-    #[derive(Serialize, Deserialize)]
-    struct Encoded<T, A> {
-        tags: T,
-        #[serde(flatten)]
-        additions: A,
-    }
-
-    pub(super) fn serialize<S: Serializer>(tags: &Tags, serializer: S) -> Result<S::Ok, S::Error> {
-        Encoded { tags, additions: &tags.fact_additions }.serialize(serializer)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Tags, D::Error> {
-        let Encoded::<Tags, FactAdditions> { mut tags, additions } = Encoded::deserialize(from)?;
-        tags.fact_additions = additions.into();
-        Ok(tags)
-    }
+    /// Why the daemon could not use its Raft disk, in the last report before it exits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_reason: Option<String>,
+    /// Whether the member's configuration differs from its record in the replicated state. The
+    /// consensus sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_outdated_record: bool,
+    /// The number of reloads of the member's configuration file, while the cluster does not exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reloads: Option<u64>,
+    /// The file system of pg_wal, while a slot retains WAL from before the last checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal_space: Option<Space>,
+    /// The evidence that this member or another standby does not have the primary's data.
+    #[serde(default, skip_serializing_if = "Contradictions::is_empty")]
+    pub contradictions: Contradictions,
+    /// The timeline and the end of the WAL in pg_wal, on the last lease holder while its server is
+    /// down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal_end: Option<(u32, Lsn)>,
+    /// The primary's position that an earlier daemon has saved, until a primary reports its own.
+    /// The consensus sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_position: Option<SavedPosition>,
+    /// The point of the handover by which this site became the primary site. The consensus sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub handover: Option<HandoverPoint>,
+    /// Whether the promotion of this standby cluster is held. The consensus sets it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub promotion_hold: Option<HoldRecord>,
+    /// What the standbys of the other site show to a standby leader that finds no primary there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remote_activity: Option<Activity>,
+    /// Whether a primary that `standby_cluster.host` lacks has answered the last poll.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unlisted_primary_responds: bool,
+    /// Whether the member must poll `peer_cluster` before it starts a primary, because it has seen
+    /// no leader in service since its start or a loss of the majority. The consensus sets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_leader: bool,
+    /// The long step that the member is running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub step: Option<StepReport>,
+    /// The flow that has been in one waiting state for long.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_flow: Option<WaitingFlow>,
+    /// The external commands that have been running for long, the oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub commands: Vec<CommandReport>,
+    /// The clients or the process that a planned stop waits for, such as `replica "pg2"`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shutdown_waits_for: Option<String>,
+    /// The symptoms because of which the clients of the running server cannot work.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "outage::known")]
+    pub outages: Vec<Outage>,
+    /// The error that keeps the member out of service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<Failure>,
+    /// Whether this primary's synchronous standbys have stopped confirming its WAL.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_confirmation: bool,
+    /// The number of sessions whose commits have waited for a standby for seconds. Only a primary
+    /// with `synchronous_standby_names` reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting_commits: Option<u32>,
+    /// What the `standby` flow is doing, unless the standby is simply replicating.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub supervision: Option<String>,
+    /// The SQLSTATE of `sql_failure`, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sqlstate: Option<String>,
+    /// Why the last planned stop of PostgreSQL was not clean, for an hour after that stop.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unclean_stop: Option<String>,
+    /// Why the member abandoned the last switchover, for an hour after that switchover.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub abandoned_switchover: Option<String>,
+    /// The leader's physical slots whose clients could not continue from this replica.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slot_gaps: Vec<SlotGap>,
+    /// The permanent slots whose clients this daemon has seen disconnect within `member_slots_ttl`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disconnected_slots: Vec<String>,
+    /// The member's prospects in a Raft election, while it has had no quorum for `ttl`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub candidacy: Option<Candidacy>,
+    /// The first segment that a stopped or former primary has not archived, and their number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unarchived_wal: Option<(String, usize)>,
+    /// The newest timeline whose leader is known to have archived all histories up to its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_histories: Option<u32>,
+    /// The newest timeline that a server is known to have begun without a grant, as in a manual
+    /// promotion. The consensus sets it until a later timeline is reserved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreserved_timeline: Option<u32>,
+    /// True if a write to the Raft log has been pending for `ttl`. The member cannot apply a grant.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub raft_log_hangs: bool,
 }
 
 impl Facts {
@@ -200,8 +273,7 @@ impl Facts {
 
     /// Returns true if the member, of any version, reports an outage of this component.
     pub(crate) fn has_outage(&self, component: Component) -> bool {
-        let outages = &FactAdditions::of(self).outages;
-        outages.iter().any(|it| it.symptom.component() == component)
+        self.outages.iter().any(|it| it.symptom.component() == component)
             || match component {
                 Component::Storage => self.disk_hangs,
                 Component::Server => self.postmaster_hangs,
@@ -231,7 +303,7 @@ impl Facts {
             name: self.name.clone(),
             has_postgres: self.has_postgres,
             copy: self.copy,
-            tags: self.tags.without_additions(),
+            tags: self.tags.clone(),
             ..Facts::default()
         }
     }

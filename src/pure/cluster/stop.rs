@@ -3,7 +3,7 @@
 pub mod senders;
 
 use super::Millis;
-use super::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use super::facts::{DataDirectory, Facts, Phase};
 use super::progress::Step;
 use super::state::ClusterState;
 use crate::config::{Dynamic, SynchronousMode};
@@ -70,7 +70,7 @@ pub fn writes_buffers_first(own: &Facts) -> bool {
 
 /// Returns true if the member reports the checkpoint that precedes a planned stop.
 pub(crate) fn is_writing_checkpoint(facts: &Facts) -> bool {
-    FactAdditions::of(facts).step.is_some_and(|it| it.step == Step::Checkpoint)
+    facts.step.is_some_and(|it| it.step == Step::Checkpoint)
 }
 
 /// Returns true if the server can serve its clients during a checkpoint.

@@ -15,8 +15,8 @@ use super::raft::entry::Admission;
 use super::raft::reverted;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::candidacy::Candidacy;
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::bounds::lower_bound::is_replaced;
 use crate::cluster::failover::bounds::saved::SavedBounds;
 use crate::cluster::state::Member;
@@ -139,11 +139,10 @@ impl Consensus {
         facts.lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
         if let Some(group) = self.raft.group().filter(|_| facts.lacks_quorum) {
             let ((index, term), voters) = (group.log().last(), group.voters().to_vec());
-            FactAdditions::of_mut(&mut facts).candidacy =
-                Some(Candidacy { voters, log_end: (term, index) });
+            facts.candidacy = Some(Candidacy { voters, log_end: (term, index) });
         }
         if self.raft.stuck_since().is_some_and(|since| now >= since + ttl_ms.max(STUCK_MS_MIN)) {
-            FactAdditions::of_mut(&mut facts).raft_log_hangs = true;
+            facts.raft_log_hangs = true;
         }
         self.add_bounds(&mut facts);
         self.hold.annotate(self.agreed.cluster(), &mut facts);
@@ -161,13 +160,13 @@ impl Consensus {
         let cluster = self.agreed.cluster();
         let mut points = self.evidence.seen.handover().into_iter().chain(self.saved.handover);
         if let Some(point) = points.find(|it| it.applies_to(cluster, &cluster.timelines)) {
-            FactAdditions::of_mut(facts).handover = Some(point);
+            facts.handover = Some(point);
         }
         if let Some(timeline) = self.evidence.seen.unreserved_timeline(cluster) {
-            FactAdditions::of_mut(facts).unreserved_timeline = Some(timeline);
+            facts.unreserved_timeline = Some(timeline);
         }
         if let Some(position) = &self.saved.position {
-            FactAdditions::of_mut(facts).saved_position = Some(position.clone());
+            facts.saved_position = Some(position.clone());
         }
     }
 

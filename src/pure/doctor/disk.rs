@@ -2,7 +2,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{Disk, Finding, critical, warning};
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::config::Config;
 use crate::patroni::snapshot::Snapshot;
 
@@ -104,12 +104,12 @@ pub(super) fn of_witnesses(snapshot: &Snapshot) -> Vec<Finding> {
 /// Adds to the last report of a daemon that it exits because it could not use its Raft disk.
 pub fn report_exit(facts: &mut Facts, reason: String) {
     facts.remarks.push(format!("{EXIT_TAG}{reason}"));
-    FactAdditions::of_mut(facts).exit_reason = Some(reason);
+    facts.exit_reason = Some(reason);
 }
 
 fn exit_reason(facts: &Facts) -> Option<&str> {
     let from_notice = || facts.remarks.iter().find_map(|remark| remark.strip_prefix(EXIT_TAG));
-    FactAdditions::of(facts).exit_reason.as_deref().or_else(from_notice)
+    facts.exit_reason.as_deref().or_else(from_notice)
 }
 
 pub(super) fn findings(config: &Config, disks: &[Disk]) -> Vec<Finding> {
@@ -177,7 +177,7 @@ mod tests {
         let mut sent = json!(facts);
         assert_eq!((&sent["exit_reason"], &sent["tags"]), (&json!("could not write"), &json!({})));
         assert_eq!(serde_json::from_value::<Facts>(sent.clone()).expect("readable"), facts);
-        assert_eq!(FactAdditions::of(&facts.expired()), &FactAdditions::default());
+        assert_eq!(facts.expired(), Facts::default());
         sent.as_object_mut().expect("an object").shift_remove("exit_reason");
         sent["of_a_later_version"] = json!([1]);
         let older: Facts = serde_json::from_value(sent).expect("readable");

@@ -1,7 +1,7 @@
 //! Findings about individual members, derived from the facts that they report.
 use super::{Finding, critical, diagnosed, disk, wal, warning};
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::patroni::format::units;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
@@ -43,7 +43,7 @@ fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::from_iter(watchdog(facts).into_iter().chain(restart(snapshot, facts)));
     if let Some(sql) = valid_sql_facts(facts) {
         found.extend(replay(sql));
-        let space = FactAdditions::of(facts).wal_space;
+        let space = facts.wal_space;
         let at_risk = |slot| lost_slot(slot).or_else(|| retaining_slot(snapshot, slot, sql, space));
         found.extend(sql.slots.iter().filter_map(at_risk));
     }

@@ -1,6 +1,6 @@
 //! Findings about the other site: the remote of a standby cluster, or `peer_cluster`.
 use super::{Finding, critical, warning};
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::standby_cluster::peer::demotion_command;
 use crate::cluster::standby_cluster::remote::RemoteRelation;
 use crate::cluster::standby_cluster::{hold, is_handing_over};
@@ -44,7 +44,7 @@ fn poll_findings(snapshot: &Snapshot) -> Vec<Finding> {
 
 /// Returns the remedy while only standbys of the other site respond.
 fn remedy_without_primary(snapshot: &Snapshot, leader: &Facts) -> &'static str {
-    let activity = &FactAdditions::of(leader).remote_activity;
+    let activity = &leader.remote_activity;
     let timeline = leader.sql.as_ref().map_or(0, |sql| sql.timeline);
     if activity.as_ref().is_some_and(|it| it.evidence_of_writes().is_some()) {
         "list all hosts of the other site in standby_cluster.host and peer_cluster with `surus ctl \

@@ -8,7 +8,7 @@ use serde_json::json;
 use super::*;
 use crate::cluster::facts::candidacy::Candidacy;
 use crate::cluster::facts::sql::{Slot, SqlFacts, SqlFailure, Walsender};
-use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::slots::retention::Space;
 use crate::cluster::state::{Initialize, Lease, Member, Pause, Purpose};
 use crate::config::{Config, Credentials, Dynamic, Secret, load};
@@ -347,7 +347,7 @@ fn inactive_slot_retaining_wal_is_reported() {
     let mut severity = |name: &str, free_gb: u64| {
         made.sql(1).slots = vec![slot(name, 2, true)];
         let space = Space { free: free_gb << 30, size: 100 << 30 };
-        FactAdditions::of_mut(made.facts(1)).wal_space = Some(space);
+        made.facts(1).wal_space = Some(space);
         found(&made).first().map(|finding| finding.severity)
     };
     assert_eq!(severity("read", 29), None);
@@ -420,7 +420,7 @@ fn recovery_is_advised_only_if_no_member_can_become_arbiter() {
         (made.view.cluster.lease, made.view.raft.quorum_at) = (None, 0);
         for (id, (voters, index)) in (1..).zip(states) {
             let candidacy = Candidacy { voters: voters.to_vec(), log_end: (1, *index) };
-            FactAdditions::of_mut(made.facts(id)).candidacy = Some(candidacy);
+            made.facts(id).candidacy = Some(candidacy);
         }
         found(&made).iter().any(|it| it.remedy.contains("`surus recover`"))
     };
@@ -433,7 +433,7 @@ fn recovery_is_advised_only_if_no_member_can_become_arbiter() {
 #[test]
 fn unarchived_wal_is_reported_after_its_member_has_stopped() {
     let mut made = fixture();
-    FactAdditions::of_mut(made.facts(2)).unarchived_wal = Some(("A".into(), 2));
+    made.facts(2).unarchived_wal = Some(("A".into(), 2));
     made.view.facts.get_mut(&2).expect("the member has facts").heard_at = 0;
     made.view.raft.peers[0].connected = false;
     let finding = found(&made).into_iter().find(|it| it.id == "wal_not_archived");

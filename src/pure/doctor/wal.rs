@@ -1,7 +1,7 @@
 //! Findings about missing WAL and timeline history files.
 use super::{Finding, diagnosed, warning};
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::failure::FailureKind;
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::Member;
 use crate::config::Config;
 use crate::why::diagnosis::of_error;
@@ -60,7 +60,7 @@ pub fn foreign_history(files: &str, place: &str) -> Finding {
 /// Reports the segments that only `member` would archive. Its `last` report counts even after it has
 /// expired, because the gap lasts while the host is down.
 pub(super) fn unarchived(member: &Member, last: &Facts) -> Option<Finding> {
-    let ((first, count), name) = (FactAdditions::of(last).unarchived_wal.as_ref()?, &member.name);
+    let ((first, count), name) = (last.unarchived_wal.as_ref()?, &member.name);
     let host = member.host_port().map(|it| format!(" on host {}", it.host)).unwrap_or_default();
     let segments = match count {
         1 => format!("WAL segment {first}"),

@@ -12,7 +12,7 @@ use super::snapshot::{SUSPENDED, Snapshot, valid_sql_facts};
 use super::{members, sites, standby_cluster};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::slots::cascade::{is_fed_by_archive, upstream_chain};
 use crate::cluster::slots::logical::wanted;
@@ -294,8 +294,8 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
         slots_need_restart: (not_ready > 0).then(|| slots_for_restart(snapshot, facts)),
         recovery: facts.recovery.as_ref().map(|recovery| recovery.text()),
         build: facts.build.as_deref().cloned(),
-        step: FactAdditions::of(facts).step.filter(|_| snapshot.heard(id).is_some()),
-        unarchived_wal: FactAdditions::of(facts).unarchived_wal.clone().map(|(first, _)| first),
+        step: facts.step.filter(|_| snapshot.heard(id).is_some()),
+        unarchived_wal: facts.unarchived_wal.clone().map(|(first, _)| first),
         ..recorded
     }
 }

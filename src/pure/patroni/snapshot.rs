@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 use super::format::strip_output;
 use crate::cluster::consistency::is_unfit;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::lease_history;
 use crate::cluster::failover::reception::shared_position;
 use crate::cluster::slots::cascade::upstream_chain;
@@ -282,7 +282,7 @@ impl<'a> Snapshot<'a> {
 
     /// Returns the number of waiting commits on the primary, if it is known.
     pub(crate) fn waiting_commits(&self) -> Option<u32> {
-        FactAdditions::of(self.leader_facts().filter(|it| it.is_writable())?).waiting_commits
+        self.leader_facts().filter(|it| it.is_writable())?.waiting_commits
     }
 
     /// Returns true if commits are waiting, or if the operator's own `synchronous_standby_names`
@@ -302,8 +302,7 @@ impl<'a> Snapshot<'a> {
         // Strict mode keeps the last standby in the set after it is lost.
         let primary = self.leader_facts().filter(|facts| facts.is_writable());
         let is_lost = primary.filter(|_| self.dynamic.synchronous_mode_strict).is_some_and(|it| {
-            FactAdditions::of(it).lacks_confirmation
-                || it.sql.as_ref().is_some_and(waits_for_absent_standbys)
+            it.lacks_confirmation || it.sql.as_ref().is_some_and(waits_for_absent_standbys)
         });
         !off && (!named || is_lost) && self.leader().is_some()
     }

@@ -9,7 +9,6 @@ use super::admin::restart;
 use super::bodies::status::{Extension, Identity, Sender, Status, Xlog};
 use super::format::units::{ago, seconds};
 use super::snapshot::{Snapshot, SyncDuty};
-use crate::cluster::facts::FactAdditions;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::{Millis, RaftId};
 use crate::view::Promises;
@@ -111,7 +110,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         apply_delay_ms: facts.and_then(|it| it.sql.as_ref()).map_or(0, |sql| sql.apply_delay_ms),
         initialize_failure: json!(view.cluster.failed_creation()),
         build: facts.and_then(|facts| facts.build.as_deref().cloned()),
-        step: facts.and_then(|facts| FactAdditions::of(facts).step),
+        step: facts.and_then(|facts| facts.step),
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::Reports;
 use super::flows::{Flow, Position, Step};
 use crate::cluster::Millis;
-use crate::cluster::facts::{BuildProgress, FactAdditions, Facts};
+use crate::cluster::facts::{BuildProgress, Facts};
 use crate::flow::any::NODE;
 use crate::flow::replica_build::BASEBACKUP;
 use crate::patroni::snapshot::{Snapshot, SyncDuty, valid_sql_facts};
@@ -116,7 +116,7 @@ impl MemberData {
 
     fn add_current_facts(&mut self, snapshot: &Snapshot, facts: &Facts) {
         self.build = facts.build.as_deref().cloned();
-        self.step = FactAdditions::of(facts).step.map(|step| match self.build {
+        self.step = facts.step.map(|step| match self.build {
             Some(_) => LongStep { text: step.text_in_build(), percent: None },
             None => LongStep { text: step.text(), percent: step.percent() },
         });

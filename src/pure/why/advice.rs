@@ -2,7 +2,7 @@
 use crate::cluster::consistency::verdict;
 use crate::cluster::divergence::Verdict;
 use crate::cluster::facts::failure::FailureKind;
-use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::patroni::standby_cluster::may_rebuild_leader;
@@ -37,8 +37,7 @@ pub(super) fn of_failure(
     facts: &Facts,
     kinds: &[FailureKind],
 ) -> Option<Diagnosis> {
-    let failure =
-        FactAdditions::of(facts).failure.as_ref().filter(|it| kinds.contains(&it.kind))?;
+    let failure = facts.failure.as_ref().filter(|it| kinds.contains(&it.kind))?;
     let mut found = of_error(failure.kind, &failure.error);
     let retry = start_in_pause(snapshot, facts).unwrap_or("Surus retries automatically".into());
     found.remedy += &match failure.kind {
@@ -106,7 +105,7 @@ pub(super) fn new_copy(snapshot: &Snapshot, facts: &Facts, options: &str) -> Str
 pub(super) fn reinit(snapshot: &Snapshot, facts: &Facts, options: &str) -> Option<String> {
     let (cluster, name, leader) = (&snapshot.view.cluster, &facts.name, snapshot.leader_facts()?);
     let command = |more: &str| format!("`surus ctl reinit {} {name}{more}`", snapshot.config.scope);
-    let is_working = FactAdditions::of(facts).step.is_some_and(|step| step.is_progressing());
+    let is_working = facts.step.is_some_and(|step| step.is_progressing());
     if is_working || cluster.occupation(name).is_some() {
         return None;
     }
@@ -127,7 +126,7 @@ pub(super) fn reinit(snapshot: &Snapshot, facts: &Facts, options: &str) -> Optio
         }
         // A stopped server may have more WAL than its control file shows.
         (None, DataDirectory::Present { timeline, lsn, was_primary: false, .. }) => {
-            let is_disputed = !FactAdditions::of(leader).contradictions.is_empty();
+            let is_disputed = !leader.contradictions.is_empty();
             *timeline == source.timeline && *lsn <= source.position() && !is_disputed
         }
         (None, data) => matches!(data, DataDirectory::Empty | DataDirectory::Incomplete),

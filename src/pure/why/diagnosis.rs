@@ -11,7 +11,7 @@ use super::wait::{self, Wait};
 use crate::cluster::consistency::stuck;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::outage::{Component, Symptom};
-use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::failover::health::{self, report};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::Member;
@@ -50,10 +50,10 @@ pub(crate) fn diagnose(snapshot: &Snapshot, id: RaftId) -> Option<Diagnosis> {
         Some(wait) => add_wait(&mut found, wait, facts),
         None => add_step(&mut found, facts),
     }
-    if let Some(whom) = &FactAdditions::of(facts).shutdown_waits_for {
+    if let Some(whom) = &facts.shutdown_waits_for {
         found.description += &format!("; waiting for {whom}");
     }
-    if let Some(activity) = &FactAdditions::of(facts).supervision {
+    if let Some(activity) = &facts.supervision {
         found.description += &format!("; {activity}");
     }
     // An attempt that always fails late would otherwise look healthy most of the time.
@@ -106,7 +106,7 @@ fn cause(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
 
 /// Adds the wait of the member's flow to a condition that ends without the operator.
 fn add_wait(found: &mut Diagnosis, wait: &Wait, facts: &Facts) {
-    let has_long_step = FactAdditions::of(facts).step.is_some_and(|step| step.is_long());
+    let has_long_step = facts.step.is_some_and(|step| step.is_long());
     if has_long_step && !wait.is_command {
         add_step(found, facts);
     } else {
@@ -127,7 +127,7 @@ fn add_wait(found: &mut Diagnosis, wait: &Wait, facts: &Facts) {
 }
 
 fn add_step(found: &mut Diagnosis, facts: &Facts) {
-    let Some(step) = FactAdditions::of(facts).step else { return };
+    let Some(step) = facts.step else { return };
     if !step.is_long() || found.error.is_some() || stuck(facts).is_some() {
         return;
     }
@@ -147,7 +147,7 @@ fn earlier_error<'a>(snapshot: &Snapshot<'a>, facts: &'a Facts) -> Option<&'a st
     let build = facts.build.as_ref().map(|it| &it.problem).filter(|it| !it.is_empty());
     let bootstrap = snapshot.view.cluster.initialize_failure.as_ref();
     let bootstrap = bootstrap.filter(|_| facts.phase == Phase::Initialising).map(|it| &it.reason);
-    let other = FactAdditions::of(facts).failure.as_ref();
+    let other = facts.failure.as_ref();
     let other = other.filter(|it| it.kind == FailureKind::Superseded).map(|it| &it.error);
     build.or(bootstrap).or(other).map(String::as_str)
 }
@@ -288,7 +288,7 @@ fn leader_down(snapshot: &Snapshot, facts: &Facts) -> Diagnosis {
         _ => ("PostgreSQL to start", true),
     };
     let text = format!("the leader is out of service, and Surus waits for {awaited}");
-    let is_long = FactAdditions::of(facts).step.as_ref().is_some_and(StepReport::is_long);
+    let is_long = facts.step.as_ref().is_some_and(StepReport::is_long);
     Diagnosis::wait(Cause::PrimaryDown, text, advice::end_wait(snapshot, facts))
         .rated(if is_planned && !is_long { Warning } else { Critical })
 }
@@ -297,7 +297,7 @@ fn not_running(snapshot: &Snapshot, facts: &Facts) -> Diagnosis {
     let state = if facts.state == PgState::Running { "unknown" } else { facts.state.text() };
     let mut text = format!("PostgreSQL is out of service (state: {state})");
     // An earlier version reports its error only in the status message.
-    if FactAdditions::of(facts).failure.is_none() && !facts.sentence.is_empty() {
+    if facts.failure.is_none() && !facts.sentence.is_empty() {
         text += &format!(": {}", facts.sentence);
     }
     if let Some(start) = advice::start_in_pause(snapshot, facts) {

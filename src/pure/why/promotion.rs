@@ -5,8 +5,8 @@ use serde_json::{Map, Value, json};
 
 use crate::cluster::RaftId;
 use crate::cluster::consistency::must_be_named;
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::bounds::lower_bound::Sources;
 use crate::cluster::failover::eligibility::{Candidate, Election, Ineligible, eligible};
 use crate::cluster::failover::last_leader::LastLeader;
@@ -349,8 +349,7 @@ pub fn dry_run(snapshot: &Snapshot, body: &Map<String, Value>, now_epoch_s: u64)
     let delayed = candidate.as_deref().filter(|_| result == Ok(None));
     let mut warnings = Vec::from_iter(delayed.and_then(|name| delay(snapshot, name)));
     if let Some(facts) = candidate.as_deref().and_then(|name| facts_of(snapshot, name)) {
-        warnings
-            .extend(FactAdditions::of(facts).slot_gaps.iter().map(|it| it.warning(&facts.name)));
+        warnings.extend(facts.slot_gaps.iter().map(|it| it.warning(&facts.name)));
     }
     DryRun {
         accepted: result.is_ok(),

@@ -8,7 +8,7 @@ use super::advice;
 use crate::cluster::Millis;
 use crate::cluster::cutover::Step as CutoverStep;
 use crate::cluster::facts::wait::{CommandKind, CommandReport, WaitingFlow};
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::progress::{STANDSTILL_SHOWN_S, Step, StepReport, duration};
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
 use crate::patroni::snapshot::Snapshot;
@@ -96,16 +96,15 @@ pub fn all(snapshot: &Snapshot, facts: &Facts) -> Vec<Wait> {
 
 /// Returns the wait of the member's flow, which may be the wait for a command.
 pub(super) fn of_flow(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
-    let additions = FactAdditions::of(facts);
-    if let Some(command) = additions.commands.iter().find(|it| blocks_flow(it.kind)) {
+    if let Some(command) = facts.commands.iter().find(|it| blocks_flow(it.kind)) {
         return Some(of_command(snapshot, facts, command));
     }
-    let Some(WaitingFlow { flow, state, elapsed_s, left_s }) = &additions.waiting_flow else {
+    let Some(WaitingFlow { flow, state, elapsed_s, left_s }) = &facts.waiting_flow else {
         return before_planned_stop(snapshot, facts);
     };
     // A later version may have more states.
     let (object, exit) = states::find(flow, state).unwrap_or(("its current step", Exit::Timer));
-    let text = match additions.step.filter(StepReport::is_long) {
+    let text = match facts.step.filter(StepReport::is_long) {
         Some(step) => step.text_with_method(facts.build.as_ref().map(|it| it.method.as_str())),
         None => format!("the {flow} flow has waited {} for {object}", duration(*elapsed_s)),
     };
@@ -123,7 +122,7 @@ pub(super) fn of_flow(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
 /// Returns the wait for a step that precedes a planned stop. The flow stays in its serving state
 /// meanwhile, and the member reports the phase that will follow.
 fn before_planned_stop(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
-    let step = FactAdditions::of(facts).step.filter(|it| it.elapsed_s >= LONG_WAIT_MS / 1000)?;
+    let step = facts.step.filter(|it| it.elapsed_s >= LONG_WAIT_MS / 1000)?;
     let is_switchover = facts.phase == Phase::Demoting && !facts.leaving;
     let exit = match step.step {
         Step::Checkpoint | Step::Catchup if is_switchover => Exit::Switchover,
@@ -144,7 +143,7 @@ fn before_planned_stop(snapshot: &Snapshot, facts: &Facts) -> Option<Wait> {
 
 /// Returns the waits for the commands that no flow is known to wait for.
 pub(super) fn in_background(snapshot: &Snapshot, facts: &Facts) -> Vec<Wait> {
-    let commands = FactAdditions::of(facts).commands.iter();
+    let commands = facts.commands.iter();
     let commands = commands.filter(|it| !blocks_flow(it.kind) && it.kind != CommandKind::Tool);
     commands.map(|command| of_command(snapshot, facts, command)).collect()
 }
@@ -152,11 +151,10 @@ pub(super) fn in_background(snapshot: &Snapshot, facts: &Facts) -> Vec<Wait> {
 /// Returns the last output of the PostgreSQL program that is running. An earlier version reports
 /// only the output of a replica method, as a part of the build.
 pub(super) fn tool_output(facts: &Facts) -> Vec<String> {
-    let additions = FactAdditions::of(facts);
-    if let Some(tool) = additions.commands.iter().find(|it| it.kind == CommandKind::Tool) {
+    if let Some(tool) = facts.commands.iter().find(|it| it.kind == CommandKind::Tool) {
         return tool.last_lines.clone();
     }
-    match (&facts.build, additions.step) {
+    match (&facts.build, facts.step) {
         (Some(build), Some(step)) if step.step == Step::BaseBackup && step.is_long() => {
             // pg_basebackup prints only its progress after this line.
             let is_over = |line: &String| line.contains("for checkpoint") && build.bytes_done > 0;

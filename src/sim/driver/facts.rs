@@ -11,7 +11,7 @@ use surus_pure::chart::Name;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::outage::Outage;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure, Walsender};
-use surus_pure::cluster::facts::{FactAdditions, Facts, RemoteFacts};
+use surus_pure::cluster::facts::{Facts, RemoteFacts};
 use surus_pure::cluster::failover::health::report::add_outage;
 use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::failover::wal_end;
@@ -56,25 +56,23 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         logical_slots_ready: logical_slots_ready(host),
         detached_at: host.daemon.as_ref().map_or(0, Daemon::detached_at),
         failed_timeline: host.daemon.as_ref().map_or(0, Daemon::failed_timeline),
+        archived_histories: host.daemon.as_ref().and_then(|daemon| daemon.archived_histories),
         remote: of_remote(host, remote, ctx).map(Box::new),
         ..Facts::default()
     };
     if host.daemon.as_ref().is_some_and(|it| wal_end::is_wanted(it.core.cluster(), &facts)) {
         let readable = postgres.cluster().filter(|_| !host.data_is_stuck(ctx));
-        FactAdditions::of_mut(&mut facts).wal_end =
+        facts.wal_end =
             readable.map(|cluster| (cluster.wal.timeline(), lsn_of(postgres.flushed())));
     }
     if let Some(daemon) = &host.daemon {
         daemon.preparation.describe(&mut facts, host.local(ctx));
         if daemon.reloads > 0 && daemon.core.cluster().system_identifier().is_none() {
-            FactAdditions::of_mut(&mut facts).reloads = Some(daemon.reloads);
+            facts.reloads = Some(daemon.reloads);
         }
     }
-    if let Some(timeline) = host.daemon.as_ref().and_then(|daemon| daemon.archived_histories) {
-        FactAdditions::of_mut(&mut facts).archived_histories = Some(timeline);
-    }
     if let Some(step) = ctx.long_step(host.at) {
-        FactAdditions::of_mut(&mut facts).step = Some(step.report(ctx.now));
+        facts.step = Some(step.report(ctx.now));
     }
     if let Some(symptom) = host.daemon.as_ref().and_then(|daemon| daemon.health.1) {
         add_outage(&mut facts, Outage { symptom, error: String::new() });

@@ -6,7 +6,7 @@
 use jiff::Timestamp;
 
 use surus_pure::cluster::RaftId;
-use surus_pure::cluster::facts::{BuildProgress, FactAdditions, Facts, Phase, RemoteFacts};
+use surus_pure::cluster::facts::{BuildProgress, Facts, Phase, RemoteFacts};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::config::Tags;
@@ -109,7 +109,7 @@ impl RelevantFacts<'_> {
             state: facts.state,
             phase: facts.phase,
             tags: &facts.tags,
-            step: FactAdditions::of(facts).step.map(|it| it.step),
+            step: facts.step.map(|it| it.step),
             build: facts.build.as_deref(),
             remote: facts.remote.as_deref(),
             sql,

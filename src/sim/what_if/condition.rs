@@ -1,6 +1,6 @@
 //! Classifies a dumped member by its report. A condition that keeps a member from serving lasts for
 //! the entire simulation, because the dump does not show whether it will end.
-use surus_pure::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
 use surus_pure::cluster::failover::eligibility::{Ineligible, may_lead};
 use surus_pure::cluster::state::Member;
 use surus_pure::config::Tags;
@@ -105,8 +105,7 @@ fn defect(member: &Member, facts: &Facts, expected: &Expected) -> Option<String>
         return Some(format!("is not on the leader's timeline {}", expected.timeline));
     }
     // The simulation reproduces the tags and the impairments. They would hide any further reason.
-    let mut rest = Facts { watchdog_failed: false, pre_promote_failed: None, ..facts.clone() };
-    rest.tags = Tags::default();
-    *FactAdditions::of_mut(&mut rest) = FactAdditions::of(facts).clone();
+    let tags = Tags::default();
+    let rest = Facts { tags, watchdog_failed: false, pre_promote_failed: None, ..facts.clone() };
     may_lead(member, Some(&rest)).err().map(|reason| reason.to_string())
 }

@@ -221,7 +221,7 @@ fn unprotected_commits_are_reported() {
     assert_eq!(reported(&without_standby), (is(text), is("1")));
     assert_eq!(metric(&without_standby, "surus_commits_blocked"), is("0"));
     let mut waiting = leader();
-    surus_pure::cluster::facts::FactAdditions::of_mut(waiting.facts()).waiting_commits = Some(1);
+    waiting.facts().waiting_commits = Some(1);
     assert_eq!(metric(&waiting, "surus_commits_blocked"), is("1"), "the mode is irrelevant");
     without_standby.dynamic.synchronous_mode_strict = true;
     assert_eq!(metric(&without_standby, "surus_commits_blocked"), is("1"));

@@ -7,7 +7,6 @@ use crate::os::clock;
 use crate::postgres::recovery::timelines::name;
 use crate::postgres::wal::archive_history::{Archiving, HistoryArchiving};
 use surus_pure::backoff::{Backoff, LONGEST_DELAY_MS, Limits};
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::doctor::wal::{history_missing, history_not_archived};
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -50,7 +49,7 @@ impl Task for HistoryArchiver {
 fn learn_progress(context: &NodeContext) {
     let view = context.view();
     let reports = view.facts.values();
-    let newest = reports.filter_map(|it| FactAdditions::of(&it.facts).archived_histories).max();
+    let newest = reports.filter_map(|it| it.facts.archived_histories).max();
     let known = &mut context.seen.borrow_mut().remarks.archived_histories;
     *known = newest.max(*known);
 }
@@ -195,10 +194,10 @@ mod tests {
         let (node, mut task) = (FakeNode::new(""), HistoryArchiver::default());
         for reported in [Some(7), None] {
             let mut facts = Facts { raft_id: 2, ..Facts::default() };
-            FactAdditions::of_mut(&mut facts).archived_histories = reported;
+            facts.archived_histories = reported;
             node.receive_facts(facts);
             run_once(&mut task, &node.context).await;
-            assert_eq!(FactAdditions::of(&node.context.facts(0)).archived_histories, Some(7));
+            assert_eq!(node.context.facts(0).archived_histories, Some(7));
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::node::state::local::RemoteHosts;
 use crate::os::clock;
 use crate::postgres::Server;
 use surus_pure::backoff::{Backoff, Limits};
-use surus_pure::cluster::facts::{FactAdditions, RemoteFacts};
+use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::cluster::standby_cluster::activity::{
     Activity, CONFIRMATION_MS, Search, check_promotion,
 };
@@ -305,7 +305,7 @@ fn permits_promotion(
 ) -> bool {
     let mut own = context.own_facts();
     own.remote = Some(Box::new(facts.clone()));
-    FactAdditions::of_mut(&mut own).remote_activity = activity;
+    own.remote_activity = activity;
     context.dynamic().leaves_standby
         && check_promotion(&context.view().cluster, section, Some(&own)).is_ok()
 }

@@ -2,7 +2,7 @@
 //! dropped, an upstream that it cannot follow until the pause ends, a full disk, a slot that it
 //! dropped to free disk space, and planned work that did not go as planned.
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::{FactAdditions, Facts};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::stop::describe_unclean;
 
 /// How long a past event is reported, in ms.
@@ -29,9 +29,9 @@ pub struct Notices {
     pub(crate) full_disk: Option<String>,
     /// The notice about a backup that the operator restored here, until the cluster has a leader.
     pub(crate) restored_backup: Option<String>,
-    /// The value of [`FactAdditions::unarchived_wal`].
+    /// The value of [`Facts::unarchived_wal`].
     pub(super) unarchived_wal: Option<(String, usize)>,
-    /// The value of [`FactAdditions::archived_histories`].
+    /// The value of [`Facts::archived_histories`].
     pub(crate) archived_histories: Option<u32>,
 }
 
@@ -65,23 +65,15 @@ impl Notices {
         events.into_iter().chain(conditions).flatten().collect()
     }
 
-    /// Adds the events that other members act on to a finished report.
+    /// Adds the events that other members act on to a report.
     pub(crate) fn add_events(&self, facts: &mut Facts, now: Millis) {
-        if let Some(segments) = &self.unarchived_wal {
-            FactAdditions::of_mut(facts).unarchived_wal = Some(segments.clone());
-        }
-        if let Some(timeline) = self.archived_histories {
-            FactAdditions::of_mut(facts).archived_histories = Some(timeline);
-        }
+        facts.unarchived_wal.clone_from(&self.unarchived_wal);
+        facts.archived_histories = self.archived_histories;
         if let Some(whom) = &self.shutdown_waits_for {
-            FactAdditions::of_mut(facts).shutdown_waits_for = Some(whom.clone());
+            facts.shutdown_waits_for = Some(whom.clone());
         }
-        if let Some(reason) = recent(&self.unclean_stop, now) {
-            FactAdditions::of_mut(facts).unclean_stop = Some(reason.to_owned());
-        }
-        if let Some(reason) = recent(&self.abandoned_switchover, now) {
-            FactAdditions::of_mut(facts).abandoned_switchover = Some(reason.to_owned());
-        }
+        facts.unclean_stop = recent(&self.unclean_stop, now).map(String::from);
+        facts.abandoned_switchover = recent(&self.abandoned_switchover, now).map(String::from);
     }
 }
 

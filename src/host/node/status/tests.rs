@@ -198,9 +198,9 @@ fn error_is_kept_while_a_later_attempt_makes_progress() {
     let reported = |elapsed_s| {
         let (mut facts, step) = (Facts::default(), Step::Rewind);
         let step = StepReport { step, elapsed_s, idle_s: 0, share: None, remaining_s: None };
-        FactAdditions::of_mut(&mut facts).step = Some(step);
+        facts.step = Some(step);
         add_failure(&mut facts, &mut seen, None);
-        let failure = FactAdditions::of(&facts).failure.clone().expect("an attempt has failed");
+        let failure = facts.failure.clone().expect("an attempt has failed");
         assert_eq!(failure.error, "no route");
         failure.kind == FailureKind::Superseded
     };

@@ -45,7 +45,7 @@ fn report(leader: u64, mut own: Facts, earlier: &[&Facts]) -> Facts {
 }
 
 fn is_clear(report: &Facts) -> bool {
-    FactAdditions::of(report).contradictions.is_empty()
+    report.contradictions.is_empty()
 }
 
 #[test]
@@ -131,10 +131,7 @@ fn primary_that_was_behind_is_contradicted_after_failover() {
 fn standby_may_replace_reverted_primary_until_that_commits() {
     let at_stage = |stage| {
         let mut leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100)]);
-        FactAdditions::of_mut(&mut leader)
-            .contradictions
-            .undecided("n1")
-            .for_each(|it| it.stage = stage);
+        leader.contradictions.undecided("n1").for_each(|it| it.stage = stage);
         leader
     };
     let [found, idle, written] = [None, Some(Stage::Idle), Some(Stage::Written)].map(at_stage);
@@ -150,7 +147,7 @@ fn standby_may_replace_reverted_primary_until_that_commits() {
 fn standby_that_is_ahead_takes_no_wal() {
     let leader = report(1, primary(1, 1, 60), &[&standby(2, 1, 100), &standby(3, 1, 100)]);
     let is_protected = |cluster: &ClusterState, stage, copy| {
-        let mut known = FactAdditions::of(&leader).contradictions.clone();
+        let mut known = leader.contradictions.clone();
         known.ahead[0].stage = Some(stage);
         wal_to_protect(&known, cluster, ("n2", copy)).is_some()
     };
@@ -174,7 +171,7 @@ fn findings_outlast_the_primary() {
     let promoted = report(2, primary(2, 2, 200), &[&leader]);
     for mut own in [standby(1, 1, 80), standby(3, 1, 108)] {
         let before = report(2, own.clone(), &[&promoted]);
-        let known = &FactAdditions::of(&before).contradictions;
+        let known = &before.contradictions;
         assert!(known.disputes(own.copy, 1) && !known.disputes(own.copy, 2));
         let polled = Polled::of(&before).expect("the server responds");
         add_to_report(

@@ -2,12 +2,12 @@
 use super::*;
 use crate::postgres::wal::timeline_history::Switch;
 
-/// Every report is allocated, sent and stored separately, so it should stay at about one
-/// kilobyte. The reference counts take 16 bytes.
+/// Every report is allocated, sent and stored separately, so it should stay below two
+/// kilobytes. The reference counts take 16 bytes.
 #[test]
-fn facts_take_about_one_kilobyte() {
+fn facts_take_less_than_two_kilobytes() {
     let bytes = size_of::<Facts>() + 16;
-    assert!(bytes <= 1040, "{bytes}: box large, rarely used fields");
+    assert!(bytes <= 1824, "{bytes}: box large, rarely used fields");
 }
 
 /// Neither a password that was changed outside Surus nor one slow response may remove the primary

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::backlog::{ReplayCost, streaming_lag};
 use super::eligibility::{Candidate, Election, Ineligible, eligible, lost_wal_rule};
 use crate::cluster::consistency::is_unfit;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::state::{ClusterState, Verdict};
 use crate::postgres::wal::lsn::Lsn;
@@ -99,7 +99,7 @@ fn evaluate(
     let failed = candidate.fresh.filter(|_| !election.cluster.only_follows(election.dynamic));
     let failed = Reverse(failed.and_then(|it| failed_promotion(election.cluster, it)));
     let stranded = Reverse(candidate.fresh.map_or(0, stranded_clients));
-    let gaps = Reverse(candidate.fresh.map_or(0, |facts| FactAdditions::of(facts).slot_gaps.len()));
+    let gaps = Reverse(candidate.fresh.map_or(0, |facts| facts.slot_gaps.len()));
     let wanted = election.wants(candidate.member);
     let site = election.cluster.preferred_site();
     let in_site = site.is_some() && candidate.member.site() == site;
@@ -107,7 +107,7 @@ fn evaluate(
     let was_primary = false;
     Ok(Score {
         wanted,
-        writes_log: !candidate.fresh.is_some_and(|facts| FactAdditions::of(facts).raft_log_hangs),
+        writes_log: !candidate.fresh.is_some_and(|facts| facts.raft_log_hangs),
         failed,
         planned,
         timeline,

@@ -6,9 +6,9 @@ use std::fmt;
 
 use super::eligibility::may_lead;
 use crate::cluster::consistency::{is_chosen_history, stuck};
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::slot_gap::SlotClient;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
 use crate::postgres::wal::lsn::Lsn;
@@ -223,9 +223,8 @@ impl CandidateWait {
         let slots = slots.max().unwrap_or(0);
         let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty());
         // The leader has waited only for the clients that could not continue from `preferred`.
-        let serves_clients = |facts: &Facts| {
-            FactAdditions::of(facts).slot_gaps.iter().all(|gap| gap.client == SlotClient::Absent)
-        };
+        let serves_clients =
+            |facts: &Facts| facts.slot_gaps.iter().all(|gap| gap.client == SlotClient::Absent);
         let is_replacement = |(id, name): &(RaftId, &str)| {
             let facts = may_lead(&cluster.members[id], facts_of(id));
             ![preferred, cluster.leader()].contains(&Some(*name))

@@ -3,7 +3,7 @@
 //! A server that is starting or recovering from a crash has `primary_start_timeout` to return, as
 //! in Patroni. [`super::health`] has the rule for a server that is up.
 use crate::cluster::Millis;
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::progress::Step;
 use crate::postgres::state::PgState;
 
@@ -24,7 +24,7 @@ impl Downtime {
     /// so that a crash loop counts as one outage. It does not include a promotion, a rewind or a
     /// primary's requested restart, however long they take.
     pub(crate) fn observe(&mut self, now: Millis, ttl_ms: Millis, own: &Facts, follows: bool) {
-        let recovers = FactAdditions::of(own).step.is_some_and(|it| it.step == Step::Recovery);
+        let recovers = own.step.is_some_and(|it| it.step == Step::Recovery);
         let should_serve = match own.phase {
             Phase::Leading | Phase::Recovering | Phase::LeadingStandby => true,
             // A standby leader waits in this phase between its attempts to start. So does a

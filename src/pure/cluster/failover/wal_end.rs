@@ -3,7 +3,7 @@
 //! A primary's reports are kept only in memory. After a power failure of all hosts, its data
 //! directory is the only source of the position that `maximum_lag_on_failover` needs (P2).
 use super::lease_history::last_winner;
-use crate::cluster::facts::{DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::ClusterState;
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
@@ -21,7 +21,7 @@ pub fn is_wanted(cluster: &ClusterState, own: &Facts) -> bool {
 /// Returns the end of the last holder's WAL, if `facts` are from that member and contain it.
 pub(crate) fn reported(cluster: &ClusterState, facts: &Facts) -> Option<(u32, Lsn)> {
     let end = match &facts.sql {
-        None => FactAdditions::of(facts).wal_end?,
+        None => facts.wal_end?,
         Some(sql) => {
             let is_final = sql.in_recovery && !sql.end_is_unknown;
             let is_ours = || cluster.system_identifier() == Some(&sql.system_identifier);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::plan::{self, Planned};
 use super::survey::Survey;
 use super::{Change, RollingRestart, Stage, Status, Step, Turn, Way};
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::failover::backlog::ReplayCost;
 use crate::cluster::failover::eligibility::{Candidate, Election};
 use crate::cluster::failover::rank::furthest;
@@ -103,7 +103,7 @@ pub(crate) fn cue(survey: &Survey, restart: &RollingRestart, now: Timestamp) -> 
 fn is_working(survey: &Survey, restart: &RollingRestart) -> bool {
     let turn = restart.turn.as_ref().filter(|turn| turn.stage != Stage::Draining);
     let facts = turn.and_then(|turn| survey.facts.get(&turn.member));
-    let step = facts.and_then(|facts| FactAdditions::of(facts).step);
+    let step = facts.and_then(|facts| facts.step);
     step.is_some_and(|it| it.is_progressing() && it.step != LongStep::Archiving)
 }
 
@@ -249,7 +249,7 @@ fn successor(
             let cost = Reverse(ReplayCost::of(facts));
             let (stranded, priority) =
                 (Reverse(stranded_clients(facts)), facts.failover_priority());
-            let gaps = Reverse(FactAdditions::of(facts).slot_gaps.len());
+            let gaps = Reverse(facts.slot_gaps.len());
             Some((sql.apply_delay_ms == 0, stranded, priority, cost, gaps, sql.replay_lsn))
         })
     })?;
@@ -269,7 +269,7 @@ fn ordered(survey: &Survey, restart: &RollingRestart, turn: &Turn) -> Decided {
         return Err(Hindrance::Wait(wait, format!("{name} has not handed over yet")));
     }
     if sql.is_some_and(|sql| sql.postmaster_start_time != turn.postmaster) {
-        return match facts.and_then(|facts| FactAdditions::of(facts).unclean_stop.as_deref()) {
+        return match facts.and_then(|facts| facts.unclean_stop.as_deref()) {
             Some(why) => {
                 Err(Hindrance::Halt(format!("{name} was restarted, but {}", describe_unclean(why))))
             }

@@ -344,8 +344,7 @@ fn unclean_stop_halts_and_same_request_continues() {
     cluster.start(Options::default());
     cluster.take_turn();
     cluster.advance();
-    crate::cluster::facts::FactAdditions::of_mut(cluster.node(3)).unclean_stop =
-        Some("it hung".into());
+    cluster.node(3).unclean_stop = Some("it hung".into());
     cluster.sql(3).postmaster_start_time.push('+');
     let reason = "halted: n3 was restarted, but PostgreSQL did not shut down cleanly: it hung";
     assert_eq!(cluster.obstacle(), reason);
@@ -362,8 +361,7 @@ fn timeout_does_not_run_while_member_makes_progress() {
     cluster.advance();
     let mut timeout_ms = |idle_s: u64| {
         let step = json!({"step": "checkpoint", "elapsed_s": 900, "idle_s": idle_s});
-        crate::cluster::facts::FactAdditions::of_mut(cluster.node(3)).step =
-            serde_json::from_value(step).ok();
+        cluster.node(3).step = serde_json::from_value(step).ok();
         let now: Timestamp = NOON.parse().expect("a time");
         cluster.with_survey(|survey, restart| progress::cue(survey, restart, now)).timeout_ms
     };

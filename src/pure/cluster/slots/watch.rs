@@ -5,9 +5,9 @@
 //! they are still known in the election after the leader has stopped.
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::slot_gap::{SlotClient, SlotGap};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::state::ClusterState;
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
@@ -16,7 +16,7 @@ use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the number of permanent slots in use whose clients could not continue from this member.
 pub(crate) fn stranded_clients(facts: &Facts) -> usize {
-    FactAdditions::of(facts).slot_gaps.iter().filter(|gap| gap.client.is_protected()).count()
+    facts.slot_gaps.iter().filter(|gap| gap.client.is_protected()).count()
 }
 
 /// One member's knowledge of the cluster.
@@ -75,7 +75,7 @@ impl SlotWatch {
         let disconnected_at =
             disconnected_at.filter(|at| seen.now < at + seen.dynamic.member_slots_ttl_ms);
         // Another daemon may have seen the client before this daemon started.
-        let remembers = |it: &&Facts| FactAdditions::of(it).disconnected_slots.contains(&slot.name);
+        let remembers = |it: &&Facts| it.disconnected_slots.contains(&slot.name);
         let is_owner = |it: &&Facts| it.sql.is_some() && slot_name(&it.name) == slot.name;
         let client = match () {
             () if seen.reports.iter().any(is_owner) => slot.active.then_some(SlotClient::Member)?,
@@ -97,11 +97,11 @@ impl SlotWatch {
     pub(crate) fn describe(&self, facts: &mut Facts) {
         for (name, slot) in &self.slots {
             if slot.disconnected_at.is_some() {
-                FactAdditions::of_mut(facts).disconnected_slots.push(name.clone());
+                facts.disconnected_slots.push(name.clone());
             }
             if let Some(bytes) = self.missing_bytes(name, slot, facts) {
                 let gap = SlotGap { slot: name.clone(), bytes, client: slot.client };
-                FactAdditions::of_mut(facts).slot_gaps.push(gap);
+                facts.slot_gaps.push(gap);
             }
         }
     }

@@ -4,7 +4,7 @@
 //! demoted site and a site that has lost its primary also consist of standbys, but their WAL ends.
 use super::hold;
 use crate::cluster::Millis;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::state::ClusterState;
 use crate::config::{HostPort, StandbyCluster};
 use crate::postgres::wal::lsn::Lsn;
@@ -110,7 +110,7 @@ pub fn check_promotion(
     let order = cluster.standby.as_ref().and_then(|it| it.order.clone()).unwrap_or_default();
     // A demoted site can write again only on a new timeline.
     let has_ended = order.token.zip(remote).is_some_and(|(end, it)| it.timeline <= end.timeline);
-    let activity = leader.and_then(|facts| FactAdditions::of(facts).remote_activity.clone());
+    let activity = leader.and_then(|facts| facts.remote_activity.clone());
     let Some(activity) = activity.filter(|_| !order.even_if_remote_writes && !has_ended) else {
         return Ok(());
     };

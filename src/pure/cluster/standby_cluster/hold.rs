@@ -2,29 +2,19 @@
 //! otherwise take effect in that site's next failover (P1).
 //!
 //! The hold is not in the Raft log, because a new kind of entry would prevent a downgrade. Every
-//! member repeats the newest [`Record`] in its reports, and saves a hold in a file. A majority
-//! therefore knows of the hold after a restart or a change of the leader.
-use serde::{Deserialize, Serialize};
-
+//! member repeats the newest [`HoldRecord`] in its reports, and saves a hold in a file. A
+//! majority therefore knows of the hold after a restart or a change of the leader.
 use super::handover::Token;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
+use crate::cluster::facts::promotion_hold::HoldRecord;
 use crate::cluster::state::{ClusterState, Order};
 use crate::config::StandbyCluster;
 use crate::problem::{Problem, problem};
 
-/// A hold, or the end of all earlier holds. The greater of two records supersedes the other.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Record {
-    /// The version of the configuration under which a poll found a writable server, or with which
-    /// the operator repeated or canceled the request.
-    pub config_version: u64,
-    pub is_held: bool,
-}
-
 /// Merges what one member learns about the hold from its log, its file and all reports.
 #[derive(Debug, Default)]
 pub(crate) struct Tracker {
-    newest: Record,
+    newest: HoldRecord,
     /// Whether there has been a hold. Otherwise the member reports nothing.
     is_reported: bool,
 }
@@ -32,10 +22,10 @@ pub(crate) struct Tracker {
 impl Tracker {
     /// Adopts a hold of the configuration with this version, unless it has ended.
     pub(crate) fn hold(&mut self, config_version: u64) {
-        self.merge(Record { config_version, is_held: true });
+        self.merge(HoldRecord { config_version, is_held: true });
     }
 
-    fn merge(&mut self, record: Record) {
+    fn merge(&mut self, record: HoldRecord) {
         self.newest = self.newest.max(record);
         self.is_reported |= record.is_held;
     }
@@ -43,13 +33,13 @@ impl Tracker {
     /// Ends the hold after a new request for a promotion, and in a state without a plain request.
     pub(crate) fn state_changed(&mut self, cluster: &ClusterState, is_new_request: bool) {
         if is_new_request || !has_plain_request(cluster) {
-            self.merge(Record { config_version: cluster.config_version, is_held: false });
+            self.merge(HoldRecord { config_version: cluster.config_version, is_held: false });
         }
     }
 
     /// Learns from the report of any member, including this one.
     pub(crate) fn observe(&mut self, cluster: &ClusterState, facts: &Facts) {
-        if let Some(record) = FactAdditions::of(facts).promotion_hold {
+        if let Some(record) = facts.promotion_hold {
             self.merge(record);
         }
         if has_found_primary(cluster, facts) && has_plain_request(cluster) {
@@ -62,7 +52,7 @@ impl Tracker {
         self.observe(cluster, own);
         // A daemon's first report can precede the replay of its log.
         if self.newest.is_held || self.is_reported && cluster.standby.is_some() {
-            FactAdditions::of_mut(own).promotion_hold = Some(self.newest);
+            own.promotion_hold = Some(self.newest);
         }
     }
 }
@@ -77,7 +67,7 @@ fn has_plain_request(cluster: &ClusterState) -> bool {
 /// Returns the version of the configuration at which the member with this `report` knows the
 /// pending promotion to be held. Only another request can then promote the cluster.
 pub fn held_version(cluster: &ClusterState, report: Option<&Facts>) -> Option<u64> {
-    let record = FactAdditions::of(report?).promotion_hold?;
+    let record = report?.promotion_hold?;
     (record.is_held && has_plain_request(cluster)).then_some(record.config_version)
 }
 
@@ -96,7 +86,7 @@ pub fn awaited_token(cluster: &ClusterState) -> Option<&Token> {
 fn has_found_primary(cluster: &ClusterState, facts: &Facts) -> bool {
     let Some(poll) = facts.remote.as_deref() else { return false };
     poll.config_version == cluster.config_version
-        && (cluster.has_other_primary(poll) || FactAdditions::of(facts).unlisted_primary_responds)
+        && (cluster.has_other_primary(poll) || facts.unlisted_primary_responds)
 }
 
 /// Describes a held promotion, and what the `leader` currently finds at the other site.
@@ -106,7 +96,7 @@ pub(super) fn problem(
     leader: Option<&Facts>,
 ) -> Problem {
     let poll = leader.and_then(|facts| facts.remote.as_deref());
-    let activity = leader.and_then(|facts| FactAdditions::of(facts).remote_activity.as_ref());
+    let activity = leader.and_then(|facts| facts.remote_activity.as_ref());
     let cause = if poll.is_some_and(|poll| cluster.has_other_primary(poll)) {
         format!("the remote {} still accepts writes", section.address())
     } else if let Some(evidence) = activity.and_then(|it| it.evidence_of_writes()) {

@@ -6,7 +6,7 @@
 use super::hold::awaited_token;
 use super::is_handing_over;
 use super::remote::{RemoteRelation, is_behind_remote};
-use crate::cluster::facts::{FactAdditions, Facts, Phase, RemoteFacts};
+use crate::cluster::facts::{Facts, Phase, RemoteFacts};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Status, Sync};
 use crate::postgres::wal::timeline_history::Switch;
@@ -17,7 +17,7 @@ pub fn is_under_repair(leader: &Facts) -> bool {
 }
 
 fn has_diverged(leader: &Facts) -> bool {
-    FactAdditions::of(leader).contradictions.past_fork.is_some()
+    leader.contradictions.past_fork.is_some()
 }
 
 /// A member that has the remote's timeline must not be rewound to such a leader, because it may be
@@ -188,8 +188,7 @@ mod tests {
         assert_eq!([demoted(2), demoted(3)], [[true, true, false], [false; 3]]);
         let remote = Some(Box::default());
         let mut diverged = Facts { remote: remote.clone(), ..stuck.clone() };
-        FactAdditions::of_mut(&mut diverged).contradictions.past_fork =
-            Some(Switch { timeline: 1, at: Default::default() });
+        diverged.contradictions.past_fork = Some(Switch { timeline: 1, at: Default::default() });
         assert_eq!(sources(&diverged), [false; 3], "the archive has another history");
         assert_eq!(sources(&Facts { remote, ..stuck }), [true, true, false], "the remote is down");
     }

@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::Command;
@@ -142,7 +142,7 @@ fn promotion_is_held_only_for_a_primary_that_answers_after_a_plain_request() {
     assert_eq!(held, [true, false, false]);
 
     let mut unlisted = leader(&cluster, Some(false));
-    FactAdditions::of_mut(&mut unlisted).unlisted_primary_responds = true;
+    unlisted.unlisted_primary_responds = true;
     assert!(causes_hold(&cluster, &unlisted));
 
     for (token, even_if_remote_writes) in [("771:1:0/10".parse().ok(), false), (None, true)] {
@@ -408,7 +408,7 @@ fn active_standbys_block_promotion_unless_it_is_forced_or_has_current_token() {
         assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
         let remote = Some(Box::new(RemoteFacts { timeline, ..polled(&cluster, Some(false)) }));
         let mut leader = Facts { sql: Some(own(100)), remote, ..Facts::default() };
-        FactAdditions::of_mut(&mut leader).remote_activity = Some(activity::Activity::Advancing);
+        leader.remote_activity = Some(activity::Activity::Advancing);
         let section = cluster.dynamic().standby_cluster.expect("the cluster follows a remote");
         activity::check_promotion(&cluster, &section, Some(&leader)).is_ok()
     };

@@ -179,8 +179,7 @@ mod tests {
         let replication_state = Some(state.clone());
         let sql = Some(SqlFacts { in_recovery: true, replication_state, ..SqlFacts::default() });
         let mut b = Facts { copy: 2, sql, ..member("b") };
-        crate::cluster::facts::FactAdditions::of_mut(&mut b).contradictions.past_fork =
-            Some(Switch { timeline: 1, at: Lsn(8) });
+        b.contradictions.past_fork = Some(Switch { timeline: 1, at: Lsn(8) });
         let row = Walsender { application_name: "b".into(), state, ..Walsender::default() };
         let found = |sync_state: &str| {
             let replication = vec![Walsender { sync_state: sync_state.into(), ..row.clone() }];

@@ -11,7 +11,6 @@ use std::cmp::Ordering;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::cluster::facts::FactAdditions;
 use crate::config::parse::reader::Section;
 use crate::config::value::scalar::{parse_bool, parse_int, setting_text};
 use crate::shared::Shared;
@@ -28,15 +27,11 @@ const SITE: &str = "surus.site";
 #[serde(transparent)]
 pub struct Tags {
     written: Shared<Map<String, Value>>,
-    /// Kept here because no other field of every report has a type with private fields. Use
-    /// [`FactAdditions::of`].
-    #[serde(skip)]
-    pub(crate) fact_additions: Shared<FactAdditions>,
 }
 
 impl From<Map<String, Value>> for Tags {
     fn from(written: Map<String, Value>) -> Tags {
-        Tags { written: written.into(), fact_additions: Shared::default() }
+        Tags { written: written.into() }
     }
 }
 
@@ -48,10 +43,6 @@ impl From<&Value> for Tags {
 }
 
 impl Tags {
-    pub(crate) fn without_additions(&self) -> Tags {
-        Tags { written: self.written.clone(), fact_additions: Shared::default() }
-    }
-
     /// Returns true if the node must never be promoted: `nofailover` if set, otherwise a
     /// `failover_priority` of zero or less.
     pub fn nofailover(&self) -> bool {

@@ -1,6 +1,6 @@
 //! Chooses the member that creates a cluster that does not exist yet, or adopts its existing data.
 use crate::backoff::Limits;
-use crate::cluster::facts::{DataDirectory, FactAdditions, Facts};
+use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Ineligible, may_create};
 use crate::cluster::state::{Decision, Verdict};
 use crate::cluster::{Millis, RaftId};
@@ -61,8 +61,7 @@ impl Creation {
             return Choice::Wait;
         }
         let reports = members.iter().filter_map(|id| gossip.recent(ctx, *id));
-        let reloads =
-            reports.filter_map(|it| FactAdditions::of(it).reloads).fold(0, u64::saturating_add);
+        let reloads = reports.filter_map(|it| it.reloads).fold(0, u64::saturating_add);
         self.has_reload |= reloads > std::mem::replace(&mut self.reloads, reloads);
         let survey = Survey { ctx, gossip, failed_at: self.failed_at, has_reload: self.has_reload };
         let verdicts: Vec<_> = members.iter().map(|id| survey.evaluate(*id)).collect();

@@ -4,7 +4,7 @@
 //! it has a leader in service again. Its members report that as `awaits_leader`, and poll
 //! `peer_cluster` meanwhile.
 use crate::cluster::RaftId;
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby_cluster::peer::PEER_WRITES;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, Decision, FailoverRequest};
@@ -59,7 +59,7 @@ impl Continuity {
         }
         self.observe(own);
         if *self == Continuity::Interrupted {
-            FactAdditions::of_mut(own).awaits_leader = true;
+            own.awaits_leader = true;
         }
     }
 }
@@ -69,7 +69,7 @@ fn serves(facts: &Facts) -> bool {
 }
 
 fn awaits_leader(facts: &Facts) -> bool {
-    FactAdditions::of(facts).awaits_leader
+    facts.awaits_leader
 }
 
 /// Returns true if the site has no leader in service, and has a majority only with voters that were
@@ -156,7 +156,7 @@ mod tests {
 
     fn returned(raft_id: RaftId) -> Facts {
         let mut facts = replica(raft_id);
-        FactAdditions::of_mut(&mut facts).awaits_leader = true;
+        facts.awaits_leader = true;
         facts
     }
 

@@ -48,8 +48,8 @@ fn restarted(cluster_id: &str) -> Consensus {
 /// Returns whether the next report has a saved position, and its handover.
 fn report(core: &mut Consensus, sql: Option<SqlFacts>) -> (bool, Option<HandoverPoint>) {
     core.local(Facts { name: "n1".into(), sql, ..Facts::default() });
-    let additions = FactAdditions::of(&core.received_facts()[&1].facts);
-    (additions.saved_position.is_some(), additions.handover)
+    let sent = &core.received_facts()[&1].facts;
+    (sent.saved_position.is_some(), sent.handover)
 }
 
 /// Promises P2 and P11.

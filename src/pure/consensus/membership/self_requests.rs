@@ -1,7 +1,7 @@
 //! This node's requests to give up its vote or update its member record, repeated until satisfied.
 use super::description::{Review, Verdict};
 use crate::cluster::Millis;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
 use crate::cluster::state::command::{Command, Outcome};
@@ -120,7 +120,7 @@ impl Requests {
     /// Adds the state of this node's record to its report.
     pub fn annotate(&self, facts: &mut Facts) {
         let is_outdated = self.logged.is_some_and(|logged| !logged.is_up_to_date);
-        FactAdditions::of_mut(facts).has_outdated_record = is_outdated;
+        facts.has_outdated_record = is_outdated;
         facts.remarks.extend(self.refusal());
     }
 

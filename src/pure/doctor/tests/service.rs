@@ -1,7 +1,7 @@
 //! Tests the findings about members that are out of service, and their order.
 use super::{Fixture, NOW, fixture, found, ids};
 use crate::cluster::facts::failure::{Failure, FailureKind};
-use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Phase};
+use crate::cluster::facts::{BuildProgress, DataDirectory, Phase};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::{Initialize, Purpose};
 use crate::doctor::*;
@@ -30,7 +30,7 @@ fn replica_with_progressing_step_needs_no_action() {
     let finding = |state, idle_s| {
         let (mut made, step) = (fixture(), Step::Recovery);
         let report = StepReport { step, elapsed_s: 90, idle_s, share: None, remaining_s: None };
-        FactAdditions::of_mut(made.facts(3)).step = Some(report);
+        made.facts(3).step = Some(report);
         (made.facts(3).state, made.sql(3).replication_state) = (state, None);
         let is_about_service = |one: &Finding| ["not_running", "no_wal"].contains(&one.id.as_str());
         found(&made).into_iter().find(is_about_service).expect("the replica is out of service")
@@ -80,12 +80,12 @@ fn replica_build_is_a_warning_until_it_fails() {
 }
 
 fn fail(made: &mut Fixture, id: u64, kind: FailureKind) {
-    FactAdditions::of_mut(made.facts(id)).failure = Some(Failure { kind, error: "error".into() });
+    made.facts(id).failure = Some(Failure { kind, error: "error".into() });
 }
 
 fn progress(made: &mut Fixture, id: u64, step: Step) {
     let report = StepReport { step, elapsed_s: 90, idle_s: 0, share: None, remaining_s: None };
-    FactAdditions::of_mut(made.facts(id)).step = Some(report);
+    made.facts(id).step = Some(report);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn long_shutdown_of_leader_is_the_only_finding_and_names_the_way_out() {
     *made.sql(1) = made.sql(3).clone();
     (made.facts(2).state, made.sql(3).replication_state) = (PgState::Stopping, None);
     progress(&mut made, 2, Step::Shutdown);
-    FactAdditions::of_mut(made.facts(2)).shutdown_waits_for = Some("the archiver".into());
+    made.facts(2).shutdown_waits_for = Some("the archiver".into());
     fail(&mut made, 3, FailureKind::Streaming);
     made.host.prerequisites = vec![next_start::cannot_reconnect("n2", "shutting down")];
     let [one] = &found(&made)[..] else { panic!("{:?}", found(&made)) };
@@ -211,7 +211,7 @@ fn waiting_commits_are_reported_in_every_mode() {
     for mode in [Off, On, Quorum] {
         let mut made = fixture();
         made.dynamic.synchronous_mode = mode;
-        FactAdditions::of_mut(made.facts(1)).waiting_commits = Some(3);
+        made.facts(1).waiting_commits = Some(3);
         assert_eq!(ids(&made)[0], "commits_wait");
         assert!(!format!("{:?}", found(&made)).contains("only one machine"));
     }

@@ -1,7 +1,7 @@
 //! Tests how waiting flows and running commands are reported.
 use super::{Fixture, NOW, fixture, found};
 use crate::cluster::facts::wait::{CommandKind, CommandReport, WaitingFlow};
-use crate::cluster::facts::{DataDirectory, FactAdditions, Phase};
+use crate::cluster::facts::{DataDirectory, Phase};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::{Initialize, Purpose};
 use crate::doctor::*;
@@ -9,7 +9,7 @@ use crate::postgres::state::PgState;
 use crate::why;
 
 fn run(made: &mut Fixture, id: u64, kind: CommandKind, idle_s: u64) {
-    FactAdditions::of_mut(made.facts(id)).commands = vec![CommandReport {
+    made.facts(id).commands = vec![CommandReport {
         kind,
         name: "tape".into(),
         process_group: 4711,
@@ -93,7 +93,7 @@ fn waiting_flow_names_its_object_and_its_exit() {
     let explained = |mut made: Fixture, flow: &str, state: &str, left_s| {
         let (flow, state) = (flow.into(), state.into());
         let wait = WaitingFlow { flow, state, elapsed_s: 70, left_s: Some(left_s) };
-        FactAdditions::of_mut(made.facts(3)).waiting_flow = Some(wait);
+        made.facts(3).waiting_flow = Some(wait);
         about_n3(&made)
     };
     let copy = explained(building(), "replica_build", "copying", 30 * 86_400);
@@ -111,7 +111,7 @@ fn checkpoint_before_planned_stop_names_its_exit() {
     for (phase, exit) in [(Phase::Demoting, "flush s switchover"), (Phase::Restarting, "pg_ctl")] {
         let (mut made, step) = (fixture(), Step::Checkpoint);
         let report = StepReport { step, elapsed_s: 40, idle_s: 40, share: None, remaining_s: None };
-        FactAdditions::of_mut(made.facts(1)).step = Some(report);
+        made.facts(1).step = Some(report);
         made.facts(1).phase = phase;
         let wait = found(&made).into_iter().find(|it| it.id == "waiting").expect("a wait");
         assert!(wait.sentence.starts_with("checkpoint running") && wait.remedy.contains(exit));

@@ -4,8 +4,8 @@ use std::iter;
 
 use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
 use crate::cluster::consistency::{fork_from_leader, is_unfit};
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::progress::Step;
 use crate::cluster::standby_cluster::remote::remote_lacks_timeline;
 use crate::cluster::standby_cluster::repair::{
@@ -87,7 +87,7 @@ pub(super) fn upstream(
                 f.state == PgState::Running && f.sql.as_ref().is_none_or(|sql| sql.in_recovery)
             };
             // Silence may be a short network outage, and a new upstream would end pg_rewind.
-            let step = s.heard.get(&s.own).and_then(|own| FactAdditions::of(own).step);
+            let step = s.heard.get(&s.own).and_then(|own| own.step);
             let is_rewinding = step.is_some_and(|it| it.step == Step::Rewind);
             let wanted = replicatefrom(s).filter(|name| {
                 let known = s.cluster.member_named(name);

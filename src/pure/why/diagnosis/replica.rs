@@ -2,7 +2,7 @@
 use crate::cluster::consistency::{Contradiction, stuck};
 use crate::cluster::facts::failure::FailureKind::{BuildStalled, Other, Streaming, WalRemoved};
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{BuildProgress, DataDirectory, FactAdditions, Facts, Phase};
+use crate::cluster::facts::{BuildProgress, DataDirectory, Facts, Phase};
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
 use crate::patroni::snapshot::Snapshot;
@@ -43,7 +43,7 @@ pub(super) fn build(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
         let text = "replica creation failed and is being retried";
         return Some(Diagnosis::fault(Cause::CopyFails, text, remedy).with_error(error));
     }
-    if !has_source && FactAdditions::of(facts).step.is_none() {
+    if !has_source && facts.step.is_none() {
         let text = "the member is waiting for a primary to copy";
         return Some(Diagnosis::wait(cause, text, "nothing on this member").rated(Severity::Info));
     }

@@ -4,7 +4,6 @@ use crate::model::archive::File;
 use crate::model::daemon::{Daemon, HistoryPass};
 use crate::model::host::Host;
 use crate::postgres::archiver::can_archive;
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::flow::node::State;
 use surus_pure::postgres::wal::history_offers::{Answer, Archive, Offers};
 
@@ -59,6 +58,6 @@ pub(crate) fn archive(host: &mut Host, ctx: &mut Context) {
 /// Adopts the newest timeline up to which a member knows all histories to be archived.
 fn learn_progress(daemon: &mut Daemon) {
     let reports = daemon.core.received_facts().values();
-    let newest = reports.filter_map(|it| FactAdditions::of(&it.facts).archived_histories).max();
+    let newest = reports.filter_map(|it| it.facts.archived_histories).max();
     daemon.archived_histories = daemon.archived_histories.max(newest);
 }

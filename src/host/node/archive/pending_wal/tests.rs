@@ -4,7 +4,6 @@ use crate::node::task::Task;
 use crate::node::testing::FakeNode;
 use crate::operations::execute;
 use crate::postgres::testing::{Process, control_data, server_with_row, write_segment};
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::operation::{Operation, Source, StartAs, WipePermission};
 
@@ -230,6 +229,6 @@ async fn last_segment_is_archived_once_or_else_retained_and_reported() {
         assert_eq!(node.dir.path().join(name).exists(), is_archived);
         assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
         let retained = (!is_archived).then(|| (name.to_owned(), 1));
-        assert_eq!(FactAdditions::of(&context.facts(0)).unarchived_wal, retained);
+        assert_eq!(context.facts(0).unarchived_wal, retained);
     }
 }

@@ -162,7 +162,6 @@ async fn find(context: &NodeContext, replayed: Lsn) -> Result<Lsn, Problem> {
 mod tests {
     use super::*;
     use crate::node::testing::FakeNode;
-    use surus_pure::cluster::facts::FactAdditions;
 
     const COMMIT: &str = "rmgr: Transaction len (rec/tot):     34/    34, tx:        727, \
         lsn: 0/03000060, prev 0/03000028, desc: COMMIT";
@@ -188,7 +187,7 @@ mod tests {
         node.holds_crashed_primary();
         let search = async || {
             let is_ok = WalEndSearch::default().run(&node.context).await.is_ok();
-            (is_ok, FactAdditions::of(&node.context.facts(0)).wal_end)
+            (is_ok, node.context.facts(0).wal_end)
         };
         node.install("pg_waldump", "exit 1");
         assert_eq!(search().await, (false, None));

@@ -4,7 +4,6 @@ use super::*;
 use crate::guard::deadline::lock;
 use crate::node::testing::{FakeNode, within};
 use crate::postgres::testing::server_with_facts;
-use surus_pure::cluster::facts::FactAdditions;
 use surus_pure::cluster::state::Pause;
 use surus_pure::postgres::wal::lsn::Lsn;
 
@@ -117,7 +116,7 @@ async fn latest_started_poll_determines_server_state() {
     let refused = Refusal::Denied(Problem::new("no").with_sqlstate("28P01"));
     record_poll(&node.context, begin(), Err((Some(refused.clone()), Some(true))));
     assert_eq!(known(), (Role::Replica, false, true));
-    assert_eq!(FactAdditions::of(&node.context.facts(0)).sqlstate.as_deref(), Some("28P01"));
+    assert_eq!(node.context.facts(0).sqlstate.as_deref(), Some("28P01"));
     record_poll(&node.context, begin(), Err((Some(refused), Some(false))));
     assert_eq!(known(), (Role::Primary, false, true));
     node.context.seen.borrow_mut().server.postmaster_alive = false;

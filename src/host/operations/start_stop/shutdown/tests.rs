@@ -10,8 +10,8 @@ use crate::node::testing::FakeNode;
 use crate::operations::promote::restart::restart_with_archive;
 use crate::postgres::Server;
 use crate::postgres::testing::{Process, control_data, server_with_row};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::facts::{FactAdditions, Facts};
 use surus_pure::cluster::stop::StopSignals;
 use surus_pure::cluster::stop::senders::{Client, Moment, Sender, Verdict};
 use surus_pure::flow::node::Node;
@@ -44,7 +44,7 @@ async fn second_stop_signal_escalates_and_is_reported() {
     let (stopped, ()) = tokio::join!(stop(&node.context, StopMode::Fast), operator);
     assert_eq!(stopped, Ok(Report::Done));
     let facts = node.context.facts(0);
-    let reason = FactAdditions::of(&facts).unclean_stop.as_deref();
+    let reason = facts.unclean_stop.as_deref();
     assert_eq!(reason, Some("the daemon received a second stop signal"));
 }
 

@@ -3,7 +3,7 @@
 //!
 //! The bound only refuses candidates. The primary may have written more, so it ends no wait.
 use super::saved::SavedPosition;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::lost_wal::standby_position;
 use crate::cluster::state::ClusterState;
@@ -42,7 +42,7 @@ impl Sources<'_> {
         let members =
             self.reports.iter().filter(|it| self.cluster.members.contains_key(&it.raft_id));
         members
-            .filter_map(|facts| FactAdditions::of(facts).saved_position.as_ref())
+            .filter_map(|facts| facts.saved_position.as_ref())
             .filter(|saved| saved.applies_to(self.cluster, current))
             .map(|saved| self.end_of_primary(saved).map_or(saved.end(), |end| end.min(saved.end())))
             .filter(|(timeline, _)| *timeline >= current)
@@ -59,7 +59,7 @@ impl Sources<'_> {
         if facts.copy != saved.copy && facts.copy != 0 && saved.copy != 0 {
             return None;
         }
-        let Some(sql) = &facts.sql else { return FactAdditions::of(facts).wal_end };
+        let Some(sql) = &facts.sql else { return facts.wal_end };
         let is_known = !sql.end_is_unknown && sql.system_identifier == saved.system_identifier;
         is_known.then(|| (sql.timeline, sql.position()))
     }

@@ -8,7 +8,7 @@
 use super::lower_bound::is_replaced;
 use super::saved::{SavedBounds, SavedPosition};
 use crate::cluster::Millis;
-use crate::cluster::facts::{FactAdditions, Facts};
+use crate::cluster::facts::Facts;
 use crate::cluster::failover::backlog::streaming_lag;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::lost_wal::standby_position;
@@ -59,7 +59,7 @@ impl Saver {
         let position = observed.position_to_save(self.saved.position.as_ref());
         let handover = observed
             .members()
-            .filter_map(|facts| FactAdditions::of(facts).handover)
+            .filter_map(|facts| facts.handover)
             .find(|point| point.applies_to(observed.cluster, &observed.cluster.timelines));
         let has_new_handover = handover.is_some() && handover != self.saved.handover;
         let holds = observed.members().map(|it| hold::held_version(observed.cluster, Some(it)));

@@ -5,8 +5,8 @@ use super::lower_bound::Sources;
 use super::saved::{HandoverPoint, SavedBounds, SavedPosition};
 use super::saver::{Observed, Saver};
 use crate::cluster::Millis;
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
-use crate::cluster::facts::{FactAdditions, Facts};
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::state::{ClusterState, Decision, Initialize, Lease, Member, Purpose, Standby};
 use crate::postgres::wal::lsn::Lsn;
@@ -53,7 +53,7 @@ fn position(lsn: u64) -> SavedPosition {
 /// Returns the report of a restarted witness that has saved `lsn`.
 fn witness(lsn: u64) -> Facts {
     let mut facts = report(4, None);
-    FactAdditions::of_mut(&mut facts).saved_position = Some(position(lsn));
+    facts.saved_position = Some(position(lsn));
     facts
 }
 
@@ -120,7 +120,7 @@ fn reverted_primary_lowers_saved_position_but_new_copy_does_not() {
     assert_eq!([1, 0, 8].map(returned), [300, 300, 900]);
     let mut stopped = report(1, None);
     assert_eq!(bound(&[stopped.clone(), witness(900)]), 900, "its WAL cannot be read");
-    FactAdditions::of_mut(&mut stopped).wal_end = Some((3, Lsn(300)));
+    stopped.wal_end = Some((3, Lsn(300)));
     assert_eq!(bound(&[stopped, witness(900)]), 300);
 }
 
@@ -199,7 +199,7 @@ fn handover_is_saved_once() {
     let cluster = &ClusterState { binds_from: 3, ..cluster() };
     let point = HandoverPoint { binds_from: 3, timeline: 2, lsn: Lsn(40) };
     let mut own = report(4, None);
-    FactAdditions::of_mut(&mut own).handover = Some(point);
+    own.handover = Some(point);
     let (dynamic, reports) = (&cluster.dynamic(), vec![&own]);
     let observed = Observed { cluster_id: "c", cluster, dynamic, reports };
     let mut saver = Saver::default();

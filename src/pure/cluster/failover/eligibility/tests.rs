@@ -294,11 +294,10 @@ fn each_reason_formats_its_inputs() {
 
 #[test]
 fn diverged_member_needs_failover_that_names_it() {
-    use crate::cluster::facts::{FactAdditions, contradiction::Stuck};
+    use crate::cluster::facts::contradiction::Stuck;
     for differs in [true, false] {
         let mut case = healthy();
-        FactAdditions::of_mut(case.facts()).contradictions.stuck =
-            Some(Stuck { at: Lsn(8), differs });
+        case.facts().contradictions.stuck = Some(Stuck { at: Lsn(8), differs });
         for request in [(false, false), (true, false), (false, true), (true, true)] {
             (case.wanted, case.forced) = request;
             assert_eq!(case.evaluate().is_ok(), !differs && request == (true, true), "{request:?}");

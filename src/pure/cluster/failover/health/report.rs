@@ -2,8 +2,8 @@
 //!
 //! Version 0.6.0 has one flag per [`Component`], and otherwise only text. No other file decodes
 //! that text.
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::outage::{Component, Outage, Symptom};
-use crate::cluster::facts::{FactAdditions, Facts};
 
 /// Adds an outage to a finished report, together with the flag and the notice that earlier versions
 /// read.
@@ -13,14 +13,14 @@ pub fn add_outage(facts: &mut Facts, outage: Outage) {
         Component::Server => facts.postmaster_hangs = true,
     }
     facts.remarks.push(outage.notice());
-    FactAdditions::of_mut(facts).outages.push(outage);
+    facts.outages.push(outage);
 }
 
 /// Returns the member's first outage of this component. Version 0.5.0 describes none, although
 /// [`Facts::has_outage`] may be true.
 pub(crate) fn outage(facts: &Facts, component: Component) -> Option<Outage> {
     let matches = |it: &Outage| it.symptom.component() == component;
-    let reported = FactAdditions::of(facts).outages.iter().find(|it| matches(it)).cloned();
+    let reported = facts.outages.iter().find(|it| matches(it)).cloned();
     reported.or_else(|| facts.remarks.iter().filter_map(|it| decode(it)).find(matches))
 }
 
@@ -36,7 +36,7 @@ fn decode(notice: &str) -> Option<Outage> {
 pub(crate) fn sqlstate(facts: &Facts) -> Option<&str> {
     let text = &facts.sql_failure.as_ref()?.text;
     let decoded = || text.rsplit_once("(SQLSTATE ")?.1.get(..5);
-    FactAdditions::of(facts).sqlstate.as_deref().or_else(decoded)
+    facts.sqlstate.as_deref().or_else(decoded)
 }
 
 #[cfg(test)]
@@ -86,14 +86,14 @@ mod tests {
         sent["outages"] = json!([{"symptom": "flood"}, {"symptom": "log_hangs"}]);
         let read: Facts = serde_json::from_value(sent).expect("the report is readable");
         let known = Outage { symptom: Symptom::LogHangs, error: String::new() };
-        assert_eq!(FactAdditions::of(&read).outages, [known]);
+        assert_eq!(read.outages, [known]);
     }
 
     #[test]
     fn sqlstate_is_taken_from_the_text_only_if_the_report_has_none() {
         let failure = SqlFailure { text: "FATAL: no (SQLSTATE 28P01)".into(), denied: true };
         let mut facts = Facts { sql_failure: Some(failure), ..Facts::default() };
-        FactAdditions::of_mut(&mut facts).sqlstate = Some("53300".into());
+        facts.sqlstate = Some("53300".into());
         assert_eq!(sqlstate(&facts), Some("53300"));
         assert_eq!(sqlstate(&without(&facts, "sqlstate")), Some("28P01"));
     }

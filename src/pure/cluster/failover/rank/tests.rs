@@ -94,7 +94,7 @@ fn gap_outweighs_priority_only_if_slot_is_in_use() {
         let tags = (&serde_json::json!({"failover_priority": priority})).into();
         let (a, mut b) = (facts(3, 2_000_000), Facts { tags, ..facts(3, position) });
         let gap = SlotGap { slot: "site".into(), bytes: 1, client };
-        FactAdditions::of_mut(&mut b).slot_gaps.push(gap);
+        b.slot_gaps.push(gap);
         let member = Member::default();
         let one = |id, fresh| Candidate { id, member: &member, fresh: Some(fresh) };
         rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)]).0 == Some(2)

@@ -147,7 +147,7 @@ fn failed_checkpoint_does_not_skip_the_check() {
 fn unnamed_candidate_is_replaced_by_equivalent_member() {
     let add_gap: Change = |it| {
         let gap = SlotGap { slot: "site".into(), bytes: 1, client: SlotClient::Connected };
-        FactAdditions::of_mut(it.facts(3)).slot_gaps.push(gap);
+        it.facts(3).slot_gaps.push(gap);
     };
     let cases: [(Change, bool); 5] = [
         (|_| {}, true),

@@ -24,7 +24,7 @@ fn observe(watch: &mut SlotWatch, own: RaftId, reports: &[&Facts], now: Millis) 
 
 fn gap(watch: &SlotWatch, mut own: Facts) -> Option<(u64, SlotClient)> {
     watch.describe(&mut own);
-    FactAdditions::of(&own).slot_gaps.first().map(|gap| (gap.bytes, gap.client))
+    own.slot_gaps.first().map(|gap| (gap.bytes, gap.client))
 }
 
 /// Promise P11.

@@ -2,8 +2,8 @@ use serde_json::{Value, json};
 
 use super::super::Election;
 use super::*;
+use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{FactAdditions, Phase};
 use crate::cluster::state::{ClusterState, FailoverRequest, Lease, Purpose, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::io::Outbox;
@@ -74,7 +74,7 @@ impl Case {
 
     /// Lets n2 report the end of the WAL in its data directory.
     pub fn with_wal_end(mut self, end: u64) -> Case {
-        FactAdditions::of_mut(&mut self.n2).wal_end = Some((3, Lsn(end)));
+        self.n2.wal_end = Some((3, Lsn(end)));
         self.seen.observe(&self.example.at(0), &self.n2);
         self
     }

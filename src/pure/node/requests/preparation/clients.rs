@@ -3,7 +3,7 @@
 use super::{Purpose, is_primary, keep_candidate, purpose};
 use crate::cluster::Millis;
 use crate::cluster::facts::slot_gap::{SlotClient, SlotGap, WAIT_MS};
-use crate::cluster::facts::{FactAdditions, Facts, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::may_lead;
 use crate::cluster::progress::{Measure, Progress, Step};
 use crate::cluster::slots::watch::{Observation, stranded_clients};
@@ -138,9 +138,8 @@ impl ClientWait {
         if let Some(phase) = self.phase() {
             (facts.phase, facts.phase_ms) = (phase, now.saturating_sub(wait.began));
         }
-        let additions = FactAdditions::of_mut(facts);
-        additions.step = Some(wait.progress.report(now));
-        additions.shutdown_waits_for = Some(format!("the client of slot \"{}\"", gap.slot));
+        facts.step = Some(wait.progress.report(now));
+        facts.shutdown_waits_for = Some(format!("the client of slot \"{}\"", gap.slot));
     }
 }
 
@@ -168,9 +167,8 @@ fn successors<'a>(seen: &Observation<'a>, hand_over: Option<&HandOver>) -> Vec<&
 }
 
 fn gaps_of<'a>(members: impl IntoIterator<Item = &'a Facts>) -> Vec<Gap> {
-    let of_member = |facts: &'a Facts| {
-        FactAdditions::of(facts).slot_gaps.iter().map(|gap| (facts.name.clone(), gap.clone()))
-    };
+    let of_member =
+        |facts: &'a Facts| facts.slot_gaps.iter().map(|gap| (facts.name.clone(), gap.clone()));
     members.into_iter().flat_map(of_member).collect()
 }
 

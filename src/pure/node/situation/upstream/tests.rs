@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::super::tests::{cluster, facts, seen_by_a, sources};
 use crate::cluster::RaftId;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
-use crate::cluster::facts::{BuildProgress, FactAdditions, Facts, RemoteFacts};
+use crate::cluster::facts::{BuildProgress, Facts, RemoteFacts};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::ClusterState;
 use crate::config::PostgresSettings;
@@ -42,7 +42,7 @@ fn silent_replicatefrom_is_kept_during_rewind() {
     let mut own = facts(1, "a", json!({"replicatefrom": "c"}));
     let step =
         StepReport { step: Step::Rewind, elapsed_s: 9, idle_s: 0, share: None, remaining_s: None };
-    FactAdditions::of_mut(&mut own).step = Some(step);
+    own.step = Some(step);
     let (b, c) = (facts(2, "b", json!({})), facts(3, "c", json!({})));
     let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());

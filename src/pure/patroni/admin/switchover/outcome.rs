@@ -1,6 +1,6 @@
 //! Determines the outcome of an accepted request for the client that waits for it.
 use super::{Accepted, Action, candidates, poolers};
-use crate::cluster::facts::{FactAdditions, Phase};
+use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::stop::describe_unclean;
@@ -30,7 +30,7 @@ pub fn outcome(
     let wanted = accepted.request.candidate.as_deref();
     let undrained = poolers::undrained(view, accepted.request.leader.as_deref());
     let note = undrained.map(|why| format!("; clients may have seen errors, because {why}"));
-    let former = additions_of(view, leader_before);
+    let former = report_of(view, leader_before);
     let unclean = former.and_then(|it| it.unclean_stop.as_deref()).map(describe_unclean);
     let unclean = unclean.map(|text| format!("; on the former leader, {text}"));
     let note: String = note.into_iter().chain(unclean).chain(loss_note(view)).collect();
@@ -72,18 +72,16 @@ fn loss_note(view: &View) -> Option<String> {
     may_lack.then(|| format!("; commits of {} may be lost, see `surus ctl why`", old.name))
 }
 
-fn additions_of<'a>(view: &'a View, member: Option<&str>) -> Option<&'a FactAdditions> {
+fn report_of<'a>(view: &'a View, member: Option<&str>) -> Option<&'a Facts> {
     let (id, _) = view.cluster.member_named(member?)?;
-    Some(FactAdditions::of(&view.facts.get(&id)?.facts))
+    Some(&view.facts.get(&id)?.facts)
 }
 
 /// Returns the long step with which the lease holder hands over or takes over. The step ends when
 /// it stands still, so a client may wait for it.
 pub fn step_of_holder(snapshot: &Snapshot) -> Option<StepReport> {
     let facts = &snapshot.heard(snapshot.view.cluster.lease.as_ref()?.holder)?.facts;
-    FactAdditions::of(facts)
-        .step
-        .filter(|_| matches!(facts.phase, Phase::Demoting | Phase::Promoting))
+    facts.step.filter(|_| matches!(facts.phase, Phase::Demoting | Phase::Promoting))
 }
 
 /// Returns true if the leader is writing the checkpoint before a switchover.
@@ -128,20 +126,18 @@ fn capitalized(word: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::facts::Facts;
     use crate::cluster::facts::sql::SqlFacts;
     use crate::cluster::state::{FailoverRequest, Lease, Member, Purpose};
     use crate::postgres::state::PgState;
     use crate::view::ReceivedFacts;
 
-    /// Returns the response if `a` has published `added`, and the member `holder` leads.
-    fn response(added: FactAdditions, holder: u64) -> Option<String> {
+    /// Returns the response if `a` has published `report`, and the member `holder` leads.
+    fn response(report: Facts, holder: u64) -> Option<String> {
         let mut view = View::default();
-        for (id, name, added) in [(1, "a", added), (2, "b", FactAdditions::default())] {
+        for (id, name, report) in [(1, "a", report), (2, "b", Facts::default())] {
             view.cluster.members.insert(id, Member { name: name.into(), ..Member::default() });
             let (state, sql) = (PgState::Running, Some(SqlFacts::default()));
-            let mut facts = Facts { state, sql, postmaster_alive: true, ..Facts::default() };
-            *FactAdditions::of_mut(&mut facts) = added;
+            let facts = Facts { state, sql, postmaster_alive: true, ..report };
             view.facts.insert(id, ReceivedFacts { facts: facts.into(), heard_at: 0 });
         }
         view.cluster.lease = Some(Lease::new(holder, 1, 2_000, Purpose::Lead));
@@ -164,11 +160,10 @@ mod tests {
 
     #[test]
     fn response_has_reason_of_former_leader() {
-        let (why, none) = (|| Some(String::from("why")), FactAdditions::default);
-        let abandoned = response(FactAdditions { abandoned_switchover: why(), ..none() }, 1);
+        let (why, none) = (|| Some(String::from("why")), Facts::default);
+        let abandoned = response(Facts { abandoned_switchover: why(), ..none() }, 1);
         assert_eq!(abandoned.as_deref(), Some("Switchover failed: why"));
-        let unclean =
-            response(FactAdditions { unclean_stop: why(), ..none() }, 2).unwrap_or_default();
+        let unclean = response(Facts { unclean_stop: why(), ..none() }, 2).unwrap_or_default();
         assert!(unclean.ends_with("PostgreSQL did not shut down cleanly: why"), "{unclean}");
     }
 }

@@ -18,7 +18,7 @@ impl Fixture {
         let (name, sql) = ("b".into(), Some(Default::default()));
         let mut replica = Facts { raft_id: 2, name, has_postgres: true, sql, ..Facts::default() };
         let gap = SlotGap { slot: "site".into(), bytes: 1, client };
-        FactAdditions::of_mut(&mut replica).slot_gaps.push(gap);
+        replica.slot_gaps.push(gap);
         Fixture { wait: ClientWait::default(), state, replica, is_hurried: false }
     }
 
@@ -82,7 +82,7 @@ fn switchover_survives_overdue_schedule_and_missing_report() {
     let (due, overdue) = (request(Some("a"), Some("b")), request(Some("a"), None));
     let mut fixture = Fixture::new(State::Leading, Connected);
     fixture.review(&due, 0);
-    FactAdditions::of_mut(&mut fixture.replica).slot_gaps.clear();
+    fixture.replica.slot_gaps.clear();
     let sql = fixture.replica.sql.take();
     assert_eq!(fixture.review(&overdue, 1), serving(false));
     fixture.replica.sql = sql;
