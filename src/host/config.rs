@@ -29,8 +29,8 @@ use surus_pure::config::parse::characters::decode;
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::value::password_file;
 use surus_pure::config::{
-    self, Config, DEFAULT_SUPERUSER, Fault, NodeReading, Reading, named_password_files,
-    read_for_client, read_node,
+    self, Config, DEFAULT_SUPERUSER, Fault, Reading, named_password_files, read_for_client,
+    read_parts,
 };
 
 pub use adoption::AdoptionCheck;
@@ -59,9 +59,7 @@ pub fn load_file(path: &Path) -> Result<Config, Vec<Fault>> {
 
 /// Like [`load_file`], but reads only the settings that a client needs, which may be missing.
 pub fn load_for_client(path: &Path) -> Result<Config, Vec<Fault>> {
-    let read: Reader =
-        |path, parts, env| NodeReading::with_defaults(read_for_client(path, parts, env));
-    let reading = examine_as(path, read).into_released();
+    let reading = examine_as(path, read_for_client);
     reading.config.ok_or(reading.faults)
 }
 
@@ -103,29 +101,24 @@ fn read_without_file(env: BTreeMap<String, String>) -> Reading {
 
 /// Like [`load_file`], but returns the warnings even if there are validation errors.
 pub fn examine(path: &Path) -> Reading {
-    examine_node(path).into_released()
+    examine_as(path, read_parts)
 }
 
-/// Like [`examine`], with the added keys.
-pub fn examine_node(path: &Path) -> NodeReading {
-    examine_as(path, read_node)
-}
+type Reader = fn(&Path, &[(String, String)], &BTreeMap<String, String>) -> Reading;
 
-type Reader = fn(&Path, &[(String, String)], &BTreeMap<String, String>) -> NodeReading;
-
-fn examine_as(path: &Path, read: Reader) -> NodeReading {
+fn examine_as(path: &Path, read: Reader) -> Reading {
     let (source, parts, mut env) = match sources(path, environment()) {
         Ok(sources) => sources,
-        Err(fault) => return NodeReading { faults: vec![fault], ..NodeReading::default() },
+        Err(fault) => return Reading { faults: vec![fault], ..Reading::default() },
     };
     let mut reading = read(&source, &parts, &env);
     // The default depends on the data directory, which is known only now.
-    if let Some(name) = reading.config.as_deref().and_then(other_default_superuser) {
+    if let Some(name) = reading.config.as_ref().and_then(other_default_superuser) {
         env.insert(DEFAULT_SUPERUSER.into(), name);
         reading = read(&source, &parts, &env);
     }
     set_default_passfile(&mut reading, &env.get("HOME").map(PathBuf::from).unwrap_or_default());
-    reading.config.as_deref_mut().into_iter().for_each(make_paths_absolute);
+    reading.config.iter_mut().for_each(make_paths_absolute);
     if source == Path::new(VARIABLES_SOURCE) && source != path && path != Path::new("") {
         let warning = file_fault(path, "does not exist, so only the PATRONI_* variables are used");
         reading.config.iter_mut().for_each(|config| config.warnings.push(warning.to_string()));
@@ -148,7 +141,7 @@ fn other_default_superuser(config: &Config) -> Option<String> {
 
 /// Defaults `postgresql.pgpass` to the home directory of the OS user that runs PostgreSQL, because
 /// that user cannot access root's home directory.
-fn set_default_passfile(reading: &mut NodeReading, home: &Path) {
+fn set_default_passfile(reading: &mut Reading, home: &Path) {
     let postgresql = reading.config.as_mut().and_then(|config| config.postgresql.as_mut());
     let Some(postgresql) = postgresql.filter(|it| it.pgpass == home.join("pgpass")) else { return };
     if let Ok(Some(account)) = Account::for_data_dir(&postgresql.data_dir) {

@@ -8,7 +8,6 @@ use super::source::{Modules, is_within, modules, parse};
 /// Fields that only methods of the configuration read.
 const READ_BY_METHODS: &[&str] = &[
     "create_replica_methods", // Postgresql::methods
-    "restore_args",           // restore::method
 ];
 
 /// Returns the public fields in `pure/config` that no other module mentions, sorted by name.

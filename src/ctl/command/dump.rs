@@ -11,12 +11,11 @@ use crate::ctl::client::{self, Client};
 use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table;
 use crate::ctl::{Outcome, Stop};
-use surus_host::config::examine_node;
 use surus_host::recent_logs;
 use surus_host::storage::offline_dump::from_state_dir;
+use surus_pure::dump::SCHEMA;
 use surus_pure::dump::publish::hide_private;
 use surus_pure::dump::text::text;
-use surus_pure::dump::{SCHEMA, add_keys};
 use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::problem::Problem;
 
@@ -97,9 +96,6 @@ fn local_dump(client: &Client) -> Outcome<Value> {
             "the daemon accepts connections but does not respond ({errors}); this is its state \
              directory"
         ));
-    }
-    if let Some(complete) = examine_node(&config.path).config {
-        add_keys(&mut dump, &complete);
     }
     recent_logs::add(&mut dump, config, Vec::new());
     recent_logs::add_first_failures(&mut dump, config, None);

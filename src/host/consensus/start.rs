@@ -40,10 +40,6 @@ pub struct Parts {
     pub id: u64,
     /// The configuration file as read at startup.
     pub config: Arc<Config>,
-    /// The value of `raft.require_all_partners`.
-    pub requires_all_partners: bool,
-    /// The value of `raft.dynamic_address`.
-    pub has_dynamic_address: bool,
     /// The open Raft log store.
     pub log: SledLog,
     /// Contents of `log` when it was opened.
@@ -63,17 +59,7 @@ impl Parts {
         let (log, loaded) = SledLog::open(dir).expect("the log opens");
         let (view, words) = (watch::channel(Arc::default()).0, mpsc::unbounded_channel().0);
         let (config, deadline) = (Arc::new(config), SharedDeadline::default());
-        Parts {
-            id,
-            config,
-            requires_all_partners: false,
-            has_dynamic_address: false,
-            log,
-            loaded,
-            view,
-            words,
-            deadline,
-        }
+        Parts { id, config, log, loaded, view, words, deadline }
     }
 }
 
@@ -93,7 +79,7 @@ pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
 
 fn new_core(parts: &Parts, options: Options) -> surus_pure::consensus::Consensus {
     let mut core = surus_pure::consensus::Consensus::new(options);
-    if parts.requires_all_partners {
+    if parts.config.raft.requires_all_partners {
         surus_pure::consensus::require_all_partners(&mut core);
     }
     match saved_bounds::read(&parts.config.raft.data_dir) {
@@ -126,7 +112,7 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
         .map_err(|error| error.to_string())?;
     peers.set_keys(keys);
     peers.set_pki(pki);
-    if parts.has_dynamic_address {
+    if config.raft.has_dynamic_address {
         peers.resolve_own_address(&config.raft.self_addr).await;
     }
     peers.set_known_keys(core.known_keys().clone());

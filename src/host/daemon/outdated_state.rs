@@ -2,10 +2,10 @@
 //! moves the outdated state aside. The rules are in [`surus_pure::node::outdated_state`].
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 
 use crate::config::directories::make_state_subdir;
 use crate::guard::orphans::kill_suspended_guards;
@@ -113,13 +113,7 @@ fn stored_cluster(state_dir: &Path, own: &str) -> Result<Option<StoredCluster>, 
 /// can see each other. Requests for changes fail.
 fn open_listener(config: &Config) -> Result<(watch::Sender<Arc<View>>, Rc<Interface>), Problem> {
     let (sender, view) = watch::channel(waiting_for("the other members to respond"));
-    let handle = Handle {
-        config: Arc::new(RwLock::new(Arc::new(config.clone()))),
-        view,
-        local: watch::channel(Arc::default()).1,
-        dynamic: watch::channel(Arc::default()).1,
-        requests: mpsc::channel(1).0,
-    };
+    let handle = Handle { view, ..Handle::unconnected(config.clone()) };
     let rest = Interface::open(handle, &config.restapi.listen);
     Ok((sender, rest.map_err(|error| error.to_string())?))
 }

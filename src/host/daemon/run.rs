@@ -7,7 +7,7 @@ use actix::prelude::*;
 
 use super::drop_privileges::drop_root_privileges;
 use super::signals::Signals;
-use super::startup::{Built, build_node};
+use super::startup::{Built, build};
 use super::tasks;
 use crate::fatal::arm_exit_alarm;
 use crate::guard::watchdog_device;
@@ -22,7 +22,7 @@ use crate::operations::{inspect, propose};
 use crate::os::pulse;
 use crate::os::systemd::Notifier;
 use crate::{config, log};
-use surus_pure::config::NodeConfig;
+use surus_pure::config::Config;
 use surus_pure::consensus::membership::description::is_name_recorded;
 use surus_pure::operation::VOTE_MS_MAX;
 use surus_pure::problem::Problem;
@@ -74,8 +74,8 @@ pub fn run(path: &Path) -> i32 {
 }
 
 /// Reads the configuration file and sets up logging, the descriptor limit and secret redaction.
-fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
-    let reading = config::examine_node(path);
+fn initialize(path: &Path) -> Result<Config, Problem> {
+    let reading = config::examine(path);
     let config = reading
         .config
         .ok_or(reading.faults)
@@ -97,7 +97,7 @@ fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
     warnings.for_each(|warning| tracing::warn!("configuration: {warning}"));
     config::directories::restrict_state_files(&config.raft.data_dir);
     crate::os::rlimit::raise_limit();
-    crate::log::redact::register_node(&config);
+    crate::log::redact::register(&config);
     watchdog_device::warn_if_reset(&config.watchdog);
     for finding in config::check_prerequisites(&config) {
         tracing::warn!("{}; {}", finding.sentence, finding.remedy);
@@ -107,10 +107,10 @@ fn initialize(path: &Path) -> Result<NodeConfig, Problem> {
 
 /// Builds and runs the daemon. A stop signal during startup exits immediately, because nothing
 /// needs a clean shutdown yet. Returns the exit code.
-async fn serve(config: NodeConfig, mut signals: Signals) -> Result<i32, Problem> {
+async fn serve(config: Config, mut signals: Signals) -> Result<i32, Problem> {
     let notifier = Rc::new(Notifier::from_environment());
-    let (built, former_name) = tokio::select! {
-        built = build_node(config) => built?,
+    let built = tokio::select! {
+        built = build(config) => built?,
         () = signals.stop_requested() => {
             notifier.stopping();
             tracing::info!("received a stop signal during startup");
@@ -118,9 +118,8 @@ async fn serve(config: NodeConfig, mut signals: Signals) -> Result<i32, Problem>
         }
     };
     let (context, rest) = (built.context.clone(), built.context.rest.clone());
-    rest.backend.journal.set(context.journal.borrow().reader()).ok();
     signals.spawn_handlers(&built.context, notifier);
-    if await_rename(&built.context, former_name).await {
+    if await_rename(&built.context, built.former_name.as_deref()).await {
         let (running, stopped) = tokio::sync::oneshot::channel();
         let pooler = actix::spawn(pooler::drive(built.context.clone(), stopped));
         run_node(built).await;
@@ -140,7 +139,7 @@ fn has_stopped_uncleanly(context: &NodeContext) -> bool {
 
 /// Waits until the cluster has recorded the new name of a renamed member. Returns false if a stop
 /// is requested first. Consensus ends the daemon if the name is refused.
-async fn await_rename(context: &NodeContext, former_name: Option<String>) -> bool {
+async fn await_rename(context: &NodeContext, former_name: Option<&str>) -> bool {
     let Some(former) = former_name else { return true };
     let name = context.config().name.clone();
     tracing::warn!("waiting for a majority to accept the new name {name} of the member {former}");
@@ -153,7 +152,7 @@ async fn await_rename(context: &NodeContext, former_name: Option<String>) -> boo
 
 /// Runs the node from its first inspection until shutdown.
 async fn run_node(built: Built) {
-    let Built { context, words, requests } = built;
+    let Built { context, words, requests, .. } = built;
     detach(pulse::run_timer());
     let (ended, end) = tokio::sync::oneshot::channel();
     // A report from before the first poll shows a running server as stopped, and the primary would
@@ -265,7 +264,7 @@ mod tests {
         let ((_asks, requests), words) = (mpsc::channel(1), mpsc::unbounded_channel().1);
         let owners = Rc::strong_count(&node.context);
         let context = node.context.clone();
-        let running = actix::spawn(run_node(Built { context, words, requests }));
+        let running = actix::spawn(run_node(Built { context, words, requests, former_name: None }));
         while Rc::strong_count(&node.context) <= owners + 1 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }

@@ -9,8 +9,8 @@ use actix::Addr;
 use tokio::sync::{mpsc, watch};
 
 use super::outdated_state;
+use crate::config::directories;
 use crate::config::local_member::server_at_start;
-use crate::config::{directories, examine_node};
 use crate::consensus::{AskOverRest, Consensus, NodeRequest};
 use crate::consensus::{start, state_dir_advice};
 use crate::guard::deadline::{Deadline, SharedDeadline};
@@ -25,7 +25,6 @@ use crate::os::rng::random_id;
 use crate::postgres::Server;
 use crate::postgres::process::callback::Callbacks;
 use crate::rest;
-use crate::rest::backend::Backend;
 use crate::rest::handle::{Handle, Request};
 use crate::state_files;
 use crate::storage::durable::reserve;
@@ -34,7 +33,7 @@ use crate::storage::load::restored;
 use crate::storage::raft_log::{Loaded, SledLog};
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::state::Member;
-use surus_pure::config::{Config, NodeConfig};
+use surus_pure::config::Config;
 use surus_pure::consensus::recovery::quorum_loss::last_state;
 use surus_pure::problem::{Problem, ResultExt, problem};
 use surus_pure::view::{LocalView, View};
@@ -47,33 +46,17 @@ pub struct Built {
     pub words: mpsc::UnboundedReceiver<NodeRequest>,
     /// Requests from the REST API to the node.
     pub requests: mpsc::Receiver<Request>,
+    /// The member's name in the local Raft log, if the configuration has another one.
+    pub former_name: Option<String>,
 }
 
-/// Builds a node as the daemon does. `restore.*` and `on_cutover` come from the text from which
-/// `config` was loaded. The keys that were added after 0.5.0 are read from `config.path`, and have
-/// their defaults if that is not a valid configuration.
-///
-/// # Errors
-/// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
-pub async fn build(config: Config) -> Result<Built, Problem> {
-    let released = Arc::new(config);
-    let node_config = match examine_node(&released.path).config {
-        Some(from_file) => NodeConfig { released, ..from_file },
-        None => NodeConfig::with_defaults(released),
-    };
-    build_node(node_config).await.map(|(built, _)| built)
-}
-
-/// Opens the stores, starts consensus and opens the REST listener. Also returns the member's name in
-/// the local Raft log, if the configuration has another one.
+/// Opens the stores, starts consensus and opens the REST listener.
 ///
 /// # Errors
 /// Returns an error if a directory, a store, an address or the PostgreSQL binaries are unusable.
 /// The message names the object and, where applicable, the configuration key and the remedy.
-pub(super) async fn build_node(
-    node_config: NodeConfig,
-) -> Result<(Built, Option<String>), Problem> {
-    let config = node_config.released.clone();
+pub async fn build(config: Config) -> Result<Built, Problem> {
+    let config = Arc::new(config);
     let state_dir = make_state_dir(&config.raft.data_dir)?;
     // The daemon also works without a reserve, as long as the disk has space.
     reserve::make_room(&state_dir).ok();
@@ -98,22 +81,18 @@ pub(super) async fn build_node(
     let journal = open_journal(&state_dir, loaded.identity.is_none())?;
     let id = loaded.identity.as_ref().map_or_else(random_id, |i| i.raft_id);
     let ConsensusHandles { consensus, view, words, deadline } =
-        start_consensus(id, &node_config, (log, loaded)).await?;
+        start_consensus(id, config.clone(), (log, loaded)).await?;
     let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
     let (dynamic, dynamic_out) = watch::channel(Arc::new(first));
     let (requests_in, requests) = mpsc::channel::<Request>(64);
     let listen = config.restapi.listen.clone();
     let shared_config = Arc::new(RwLock::new(config));
     consensus.do_send(AskOverRest(shared_config.clone()));
-    let handle = Handle {
-        config: shared_config.clone(),
-        view: view.clone(),
-        local: local_out,
-        dynamic: dynamic_out,
-        requests: requests_in,
-    };
-    let (backend, proposals) = Backend::new(handle, node_config);
-    let rest = rest::Interface::open_for(backend, &listen).map_err(|error| error.to_string())?;
+    let mut handle =
+        Handle::new(shared_config.clone(), view.clone(), local_out, dynamic_out, requests_in);
+    handle.journal = journal.reader();
+    let proposals = handle.open_proposals();
+    let rest = rest::Interface::open(handle, &listen).map_err(|error| error.to_string())?;
     let run_as = server.as_ref().and_then(|s| s.run_as.clone());
     let context = Rc::new(NodeContext {
         id,
@@ -141,7 +120,7 @@ pub(super) async fn build_node(
         is_over: Cell::new(false),
     });
     detach(serve_proposals(Rc::downgrade(&context), proposals));
-    Ok((Built { context, words, requests }, former_name))
+    Ok(Built { context, words, requests, former_name })
 }
 
 /// Handles to the node's consensus, which runs on a separate thread.
@@ -158,7 +137,7 @@ struct ConsensusHandles {
 
 async fn start_consensus(
     id: RaftId,
-    config: &NodeConfig,
+    config: Arc<Config>,
     (log, loaded): (SledLog, Loaded),
 ) -> Result<ConsensusHandles, Problem> {
     let (view_in, view) = watch::channel(Arc::new(View::default()));
@@ -166,9 +145,7 @@ async fn start_consensus(
     let deadline: SharedDeadline = Arc::new(Mutex::new(Deadline::default()));
     let parts = start::Parts {
         id,
-        config: config.released.clone(),
-        requires_all_partners: config.requires_all_partners,
-        has_dynamic_address: config.has_dynamic_address,
+        config,
         log,
         loaded,
         view: view_in,

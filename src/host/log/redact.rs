@@ -4,7 +4,7 @@ use std::sync::{PoisonError, RwLock};
 
 use surus_pure::config::public::hide_quoted_command;
 use surus_pure::config::redact::{HIDDEN, named_secrets, redacted_text};
-use surus_pure::config::{Config, JoinToken, NodeConfig, PgUser, Secret};
+use surus_pure::config::{Config, JoinToken, PgUser, Secret};
 
 /// Minimum length of a secret that is redacted. A shorter one would match everywhere.
 const SECRET_CHARS_MIN: usize = 4;
@@ -21,12 +21,6 @@ pub fn register(config: &Config) {
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     remember(secrets_of(config).into_iter().chain(external_command_secrets(config, &environment)));
-}
-
-/// Like [`register`], and adds the secrets in the commands among the added keys.
-pub(crate) fn register_node(config: &NodeConfig) {
-    register(config);
-    remember(named_secrets(config).into_iter().filter(|value| looks_random(value)));
 }
 
 fn remember(all: impl Iterator<Item = String>) {

@@ -86,13 +86,8 @@ impl FakeNode {
         let (view_in, view) = watch::channel(Arc::new(first_view()));
         let (local, local_out) = watch::channel(Arc::new(LocalView::default()));
         let (dynamic, dynamic_out) = watch::channel(Arc::new(Dynamic::default()));
-        let handle = Handle {
-            config: config.clone(),
-            view: view.clone(),
-            local: local_out,
-            dynamic: dynamic_out,
-            requests: mpsc::channel(1).0,
-        };
+        let requests = mpsc::channel(1).0;
+        let handle = Handle::new(config.clone(), view.clone(), local_out, dynamic_out, requests);
         let free = HostPort { host: "127.0.0.1".into(), port: 0 };
         let context = Rc::new(NodeContext {
             id: 1,

@@ -45,7 +45,7 @@ fn start() -> SocketAddr {
     thread::spawn(move || {
         actix::System::new().block_on(async {
             let tls = Tls::of(&current(&handle)).expect("no certificate is configured");
-            listener::serve((vec![listener], None), tls, handle.into())
+            listener::serve((vec![listener], None), tls, handle)
                 .expect("the listener is usable")
                 .await
         })

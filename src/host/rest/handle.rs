@@ -1,22 +1,25 @@
 //! Requests from the REST API to the running daemon, and their replies.
 //!
-//! Only REST handlers hold a [`Handle`]. Reads never wait, because they use the latest published
-//! [`View`]. Changes are sent to the node over a channel, and the reply comes back on a oneshot
-//! channel.
-use std::sync::Arc;
+//! Reads never wait, because they use the latest published [`View`]. Changes are sent to the node
+//! over a channel, and the reply comes back on a oneshot channel.
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use serde_json::Value;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::storage::journal::Reader;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Config, Dynamic};
 use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
 use surus_pure::doctor::HostFacts;
 use surus_pure::doctor::preflight::Report;
+use surus_pure::dump::first_failures::FirstFailures;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::patroni::failsafe::PromiseRequest;
+use surus_pure::patroni::metrics::storage::DirectorySpace;
 use surus_pure::problem::Problem;
 use surus_pure::view::{LocalView, View};
 
@@ -83,10 +86,37 @@ pub enum Request {
     CheckPromotion { reply: oneshot::Sender<Report> },
 }
 
+/// Maximum number of proposals that wait for the node's thread.
+const PROPOSALS_MAX: usize = 64;
+
+/// An entry to propose, and the channel for its outcome.
+pub(crate) type Proposal = (LogEntry, oneshot::Sender<Result<Outcome, Problem>>);
+
+/// What the node reports about its files and its server, for the metrics and for `doctor`.
+#[derive(Clone, Default)]
+pub(crate) struct FileStatus {
+    /// The setting that names each certificate file, and its last valid second (Unix time). The
+    /// certificates of the REST API and of Raft are in the views instead.
+    pub(crate) certificates: Vec<(&'static str, i64)>,
+    /// The file systems of the data, the WAL and `raft.data_dir`.
+    pub(crate) spaces: Vec<DirectorySpace>,
+    /// True while the primary's archiver makes no progress.
+    pub(crate) is_archive_failing: bool,
+    /// True if the last check found a history file of another server.
+    pub(crate) has_foreign_timeline: bool,
+    /// The Unix time of the last backup, if a backup job has recorded it.
+    pub(crate) last_backup_at: Option<i64>,
+    /// The number of crashes of PostgreSQL since the daemon started.
+    pub(crate) crashes: u64,
+    /// The errors of the last reload.
+    pub(crate) reload_problems: Vec<String>,
+}
+
+/// The connection between the REST API and the daemon.
 #[derive(Clone)]
 pub struct Handle {
     /// The contents of the configuration file. A reload replaces them.
-    pub config: Arc<std::sync::RwLock<Arc<Config>>>,
+    pub config: Arc<RwLock<Arc<Config>>>,
     /// The latest view of the cluster.
     pub view: watch::Receiver<Arc<View>>,
     /// The latest view of this node's state machines.
@@ -95,22 +125,57 @@ pub struct Handle {
     pub dynamic: watch::Receiver<Arc<Dynamic>>,
     /// Requests to the node. A sender waits while the queue is full.
     pub requests: mpsc::Sender<Request>,
+    /// Closed until [`Handle::open_proposals`] is called.
+    pub(crate) proposals: mpsc::Sender<Proposal>,
+    /// The journal of the node's flows, if there is one.
+    pub(crate) journal: Reader,
+    pub(crate) files: Arc<Mutex<FileStatus>>,
+    pub(crate) first_failures: Arc<Mutex<FirstFailures>>,
 }
 
-#[cfg(any(test, feature = "testing"))]
 impl Handle {
-    /// Returns a handle to a fake node with this configuration, which publishes nothing and accepts
-    /// no requests.
+    pub fn new(
+        config: Arc<RwLock<Arc<Config>>>,
+        view: watch::Receiver<Arc<View>>,
+        local: watch::Receiver<Arc<LocalView>>,
+        dynamic: watch::Receiver<Arc<Dynamic>>,
+        requests: mpsc::Sender<Request>,
+    ) -> Handle {
+        let proposals = mpsc::channel(1).0;
+        let (journal, files, first_failures) = Default::default();
+        Handle { config, view, local, dynamic, requests, proposals, journal, files, first_failures }
+    }
+
+    /// Returns a handle without a node. It shows empty views and accepts no requests.
+    pub fn unconnected(config: Config) -> Handle {
+        Handle::new(
+            Arc::new(RwLock::new(Arc::new(config))),
+            watch::channel(Arc::default()).1,
+            watch::channel(Arc::default()).1,
+            watch::channel(Arc::default()).1,
+            mpsc::channel(1).0,
+        )
+    }
+
+    /// Returns a handle without a node, whose configuration file has this text.
+    #[cfg(any(test, feature = "testing"))]
     pub(crate) fn fake(file: &str) -> Handle {
         let config = surus_pure::config::load("surus.yml".as_ref(), file, &Default::default());
-        Handle {
-            config: Arc::new(std::sync::RwLock::new(Arc::new(
-                config.expect("the configuration is valid"),
-            ))),
-            view: watch::channel(Default::default()).1,
-            local: watch::channel(Default::default()).1,
-            dynamic: watch::channel(Default::default()).1,
-            requests: mpsc::channel(1).0,
-        }
+        Handle::unconnected(config.expect("the configuration is valid"))
+    }
+
+    /// Creates the channel for proposals, and returns its receiver.
+    pub(crate) fn open_proposals(&mut self) -> mpsc::Receiver<Proposal> {
+        let (sender, receiver) = mpsc::channel(PROPOSALS_MAX);
+        self.proposals = sender;
+        receiver
+    }
+
+    pub(crate) fn first_failures(&self) -> MutexGuard<'_, FirstFailures> {
+        self.first_failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn files(&self) -> MutexGuard<'_, FileStatus> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

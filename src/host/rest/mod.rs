@@ -3,7 +3,6 @@
 //! Reads are served from the node's latest published view and never wait for Raft. Changes go
 //! through [`Handle::requests`], and a slow request blocks only the connection that it arrived on.
 pub(crate) mod auth;
-pub(crate) mod backend;
 mod body;
 #[cfg(feature = "testing")]
 pub(super) mod fuzz;
@@ -23,7 +22,6 @@ use actix_web::dev::Server;
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, web};
 
-use self::backend::Backend;
 use self::body::Body;
 use self::health_check_clients::Balancers;
 use self::reply::{Reply, render};
@@ -49,26 +47,11 @@ const BACKLOG: i32 = 1024;
 pub async fn serve(handle: Handle) -> io::Result<Server> {
     let config = current(&handle);
     let tls = Tls::of(&config).map_err(io::Error::other)?;
-    serve_at(handle.into(), &config.restapi.listen, tls)
+    serve_at(handle, &config.restapi.listen, tls)
 }
 
-/// Serves the complete configuration `config` on the port of `handle`, without TLS. A test can thus
-/// use a configuration whose files do not exist.
-///
-/// # Errors
-/// Returns an error if the address cannot be bound.
-#[cfg(feature = "testing")]
-pub fn serve_node(handle: Handle, config: surus_pure::config::NodeConfig) -> io::Result<Server> {
-    let first = current(&handle);
-    let tls = Tls::of(&first).map_err(io::Error::other)?;
-    let backend = Backend::from(handle);
-    let server = serve_at(backend.clone(), &first.restapi.listen, tls)?;
-    backend.set_config(config);
-    Ok(server)
-}
-
-/// Like [`serve`], but listens on `listen`.
-fn serve_at(backend: Backend, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
+/// Starts listening on `listen` and on the Unix socket.
+fn serve_at(handle: Handle, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Server> {
     let with_context = |error: io::Error| {
         let text = format!(
             "could not listen on {listen} (restapi.listen): {error}; free the port or change the \
@@ -81,8 +64,8 @@ fn serve_at(backend: Backend, listen: &HostPort, tls: Arc<Tls>) -> io::Result<Se
         rustix::net::listen(listener, BACKLOG)?;
     }
     // Open the Unix socket last, so that a daemon that cannot listen leaves a running one's alone.
-    let local = server::unix_socket::open(&current(&backend.handle));
-    server::listener::serve((opened, local), tls, backend).map_err(with_context)
+    let local = server::unix_socket::open(&current(&handle));
+    server::listener::serve((opened, local), tls, handle).map_err(with_context)
 }
 
 fn current(handle: &Handle) -> Arc<surus_pure::config::Config> {
@@ -135,7 +118,7 @@ async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) ->
 async fn answer(request: &HttpRequest, handle: &Handle, segment: &str) -> Reply {
     match segment {
         "ui" => ui::get(request, handle).await,
-        "metrics" => routes::read::metrics(Backend::of(request)),
+        "metrics" => routes::read::metrics(handle),
         _ if roles::depends_on_login("GET", segment) => {
             read_authenticated(request, handle, segment).await
         }
@@ -169,10 +152,10 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             let trusted = auth::access::is_trusted(request, handle).await;
             let query = parameters(request.query_string());
             if trusted && query.iter().any(|(key, _)| key == routes::dump::WITH_HISTORY) {
-                return routes::dump::with_history(Backend::of(request)).await;
+                return routes::dump::with_history(handle).await;
             }
             let is_admin = trusted && auth::access::is_admin(request, handle).await;
-            routes::read::dump(Backend::of(request), trusted, is_admin).await
+            routes::read::dump(handle, trusted, is_admin).await
         }
         "why" => {
             let trusted = auth::access::is_trusted(request, handle).await;
@@ -236,7 +219,7 @@ async fn dispatch_change(
         ("POST", "reload") => body.none(routes::admin::reload(handle)).await,
         ("POST", "restart") => routes::admin::restart(handle, body).await,
         ("DELETE", "restart") => body.none(routes::admin::delete_restart(handle)).await,
-        ("POST", "cutover") => routes::cutover::post(Backend::of(request), body).await,
+        ("POST", "cutover") => routes::cutover::post(handle, body).await,
         ("POST", "check-upgrade") => routes::cutover::check_upgrade(handle, body).await,
         ("POST", "rollout") => routes::rollout::post(handle, body).await,
         ("DELETE", "rollout") => body.none(routes::rollout::delete(handle)).await,

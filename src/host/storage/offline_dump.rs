@@ -8,7 +8,7 @@ use crate::os::clock;
 use crate::state_files;
 use surus_pure::config::{Config, redact};
 use surus_pure::consensus::recovery::quorum_loss::last_state;
-use surus_pure::dump::recent::bounded;
+use surus_pure::dump::{self, recent::bounded};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Builds the dump of a stopped node from its state directory.
@@ -54,7 +54,7 @@ pub fn from_state_dir(config: &Config) -> Result<Value, Problem> {
         },
         "cluster": redact::redacted(&json!(cluster)),
         "machines": machines,
-        "config": redact::redacted(config),
+        "config": dump::configuration(config),
     }))
 }
 

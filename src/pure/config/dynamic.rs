@@ -3,7 +3,6 @@
 //! The stored text is never modified. An invalid value falls back to its default and causes a
 //! warning. [`Dynamic::unusable`] lists such values, so that they can be refused before they are
 //! stored.
-pub(crate) mod additions;
 pub(crate) mod command_settings;
 pub mod default_ttl;
 pub mod effective;
@@ -18,7 +17,7 @@ pub mod unusable;
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::keys::{self, DYNAMIC_NAMES, Key, Kind};
 use super::parse::diagnostics::{Fault, Report};
@@ -27,7 +26,7 @@ use super::parse::tree::{self, Node};
 use super::parse::unknown_keys;
 use super::section::postgresql_parse;
 use super::value::scalar::setting_text;
-use super::{CrossSite, Dynamic, DynamicAdditions, HISTORY_MAX, StandbyCluster, SynchronousMode};
+use super::{CrossSite, Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
 use unusable::{DEFAULT_IS_USED, Findings, Unusable};
 
@@ -49,6 +48,14 @@ impl Dynamic {
         let (mut dynamic, warnings, _) = parse(&tree, "");
         dynamic.warnings = warnings.iter().map(ToString::to_string).collect();
         dynamic
+    }
+
+    /// Parses only `peer_cluster`, which is cheap enough that the result need not be cached.
+    pub(crate) fn peer_cluster_in(value: &Value) -> Option<StandbyCluster> {
+        let source = Arc::from("dynamic configuration");
+        let section =
+            Node::from_value(&json!({"peer_cluster": value.get("peer_cluster")?}), &source);
+        read_peer(&Section::at(&section, "", &Report::default()).child("peer_cluster"))
     }
 
     /// Returns the values that [`Dynamic::from_value`] ignores or replaces.
@@ -75,7 +82,6 @@ fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
     parameters::check(&top.child("postgresql"), &findings);
-    DynamicAdditions::read(&top, &findings);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();
@@ -104,6 +110,7 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         max_timelines_history: max_timelines_history(top, findings),
         primary_start_timeout_ms: seconds("primary_start_timeout"),
         primary_stop_timeout_ms: seconds("primary_stop_timeout"),
+        primary_suspend_timeout_ms: seconds("primary_suspend_timeout"),
         failsafe_mode: top.flag("failsafe_mode").unwrap_or(false),
         pause: top.flag("pause").unwrap_or(false),
         synchronous_mode: synchronous_mode(top),
@@ -128,6 +135,7 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         ignored_slots: ignore_slots::read(top, findings),
         standby_cluster: standby_cluster(top),
         leaves_standby: false,
+        peer_cluster: read_peer(&top.child("peer_cluster")),
         warnings: Vec::new(),
     }
 }

@@ -3,8 +3,7 @@
 //! The check for unknown keys, the reload comparison, the validation of `PATCH /config` and the
 //! units in `patroni.dynamic.json` derive from these tables. A test compares them with the manual.
 use super::{
-    Config, Ctl, DynamicAdditions, Log, NodeConfig, PostgresSettings, Postgresql, Raft, RestApi,
-    Watchdog,
+    Config, Ctl, Log, PostgresSettings, Postgresql, Raft, RestApi, RestoreSettings, Watchdog,
 };
 use Kind::*;
 
@@ -62,18 +61,11 @@ macro_rules! first {
     };
 }
 
-/// Declares the top-level keys of the dynamic configuration, as `names => kind;`. A row after
-/// `added:` starts with its field of [`DynamicAdditions`]. A row without a field, or a field
-/// without a row, is a compile error.
+/// Declares the top-level keys of the dynamic configuration, as `names => kind;`.
 macro_rules! dynamic {
-    (
-        $($($name:literal)|+ => $kind:expr;)*
-        added: $($field:ident: $($added:literal)|+ => $added_kind:expr;)*
-    ) => {
-        pub(crate) const DYNAMIC_NAMES: &[&str] = &[$($($name,)+)* $($($added,)+)*];
-        const RELEASED_DYNAMIC: &[Key] = &[$(Key { names: &[$($name),+], kind: $kind },)*];
-        pub(super) const ADDED_DYNAMIC: &[Key] = &[$(Key { names: &[$($added),+], kind: $added_kind },)*];
-        const _: fn(DynamicAdditions) = |DynamicAdditions { $($field: _,)* }| ();
+    ($($($name:literal)|+ => $kind:expr;)*) => {
+        pub(crate) const DYNAMIC_NAMES: &[&str] = &[$($($name,)+)*];
+        const DYNAMIC: &[Key] = &[$(Key { names: &[$($name),+], kind: $kind },)*];
     };
 }
 
@@ -137,22 +129,8 @@ dynamic! {
     "ignore_slots" => IgnoreSlots;
     "standby_cluster" => Object;
     "postgresql" => Object;
-    added:
-    peer_cluster: "peer_cluster" => Object;
-    primary_suspend_timeout_ms: "primary_suspend_timeout" => Seconds { min: 0, default: 30 };
-}
-
-const _: () = assert!(RELEASED_DYNAMIC.len() == 28, "declare a new dynamic key after `added:`");
-
-// The keys of the file that `Config` cannot hold. Each name is a complete path.
-section! { ADDED, compare_added(NodeConfig except released), "";
-    restore_method: Now "restore.method";
-    restore_args: Now "restore.args";
-    restore_check: Now "restore.check";
-    on_cutover: Now "postgresql.callbacks.on_cutover";
-    cutover_task_timeout_s: Now "postgresql.cutover_task_timeout";
-    requires_all_partners: RestartSurus "raft.require_all_partners";
-    has_dynamic_address: RestartSurus "raft.dynamic_address";
+    "peer_cluster" => Object;
+    "primary_suspend_timeout" => Seconds { min: 0, default: 30 };
 }
 
 section! { TOP, compare_top(Config except path warnings), "";
@@ -165,6 +143,7 @@ section! { TOP, compare_top(Config except path warnings), "";
     raft: Separately "raft";
     bootstrap: AtCreation "bootstrap";
     postgresql: Separately "postgresql";
+    restore: Separately "restore";
     pgbouncer: Now "pgbouncer";
     tags: Now "tags" | "site";
     watchdog: Separately "watchdog";
@@ -207,6 +186,8 @@ section! { RAFT, compare_raft(Raft), "raft.";
     self_addr: RestartSurus "self_addr";
     bind_addr: RestartSurus "bind_addr";
     partner_addrs: RestartSurus "partner_addrs";
+    requires_all_partners: RestartSurus "require_all_partners";
+    has_dynamic_address: RestartSurus "dynamic_address";
     password: Separately "password";
     password_previous: Separately "password_previous";
     token: Now "token";
@@ -236,6 +217,7 @@ section! { POSTGRESQL, compare_postgresql(Postgresql except settings), "postgres
     rewind_options: Now "rewind";
     create_replica_methods: Now "create_replica_methods" | "create_replica_method";
     spare_methods: Now "delta" as "postgresql (replica methods)";
+    cutover_task_timeout_s: Now "cutover_task_timeout";
 }
 
 // These keys of `postgresql` are also valid in the dynamic configuration.
@@ -262,6 +244,12 @@ section! { SETTINGS, compare_settings(PostgresSettings), "postgresql.";
     pg_ctl_timeout: Now "pg_ctl_timeout";
 }
 
+section! { RESTORE, compare_restore(RestoreSettings), "restore.";
+    method: Now "method";
+    args: Now "args";
+    check: Now "check";
+}
+
 section! { WATCHDOG, compare_watchdog(Watchdog), "watchdog.";
     mode: Now "mode";
     driver: Now "driver";
@@ -269,7 +257,7 @@ section! { WATCHDOG, compare_watchdog(Watchdog), "watchdog.";
     safety_margin_s: Now "safety_margin";
 }
 
-const SECTIONS: [(&str, &[Key]); 8] = [
+const SECTIONS: [(&str, &[Key]); 9] = [
     ("", TOP),
     ("log", LOG),
     ("restapi", RESTAPI),
@@ -277,6 +265,7 @@ const SECTIONS: [(&str, &[Key]); 8] = [
     ("raft", RAFT),
     ("postgresql", POSTGRESQL),
     ("postgresql", SETTINGS),
+    ("restore", RESTORE),
     ("watchdog", WATCHDOG),
 ];
 
@@ -296,7 +285,7 @@ const NESTED: [(&str, &str); 12] = [
         "postgresql.bin_name",
         "pg_ctl initdb pg_controldata pg_basebackup postgres pg_isready pg_rewind",
     ),
-    ("postgresql.callbacks", "on_start on_stop on_restart on_reload on_role_change"),
+    ("postgresql.callbacks", "on_start on_stop on_restart on_reload on_role_change on_cutover"),
     ("raft.tls", "certfile keyfile keyfile_password cafile"),
     ("restapi.authentication", "username password"),
     ("security", "remote_commands"),
@@ -313,28 +302,21 @@ pub(crate) fn names_in(path: &str) -> impl Iterator<Item = &'static str> {
     let nested = NESTED.iter().filter(move |(at, _)| *at == path);
     let is_account = path.starts_with("postgresql.authentication.");
     let account = ["username", "password"].into_iter().chain(super::LIBPQ_KEYWORDS);
-    let added = ADDED.iter().flat_map(|key| key.names).filter_map(move |&name| {
-        let below =
-            if path.is_empty() { name } else { name.strip_prefix(path)?.strip_prefix('.')? };
-        below.split('.').next()
-    });
     keys.flat_map(|key| key.names.iter().copied())
-        .chain(added)
         .chain(nested.flat_map(|(_, names)| names.split_whitespace()))
         .chain(account.filter(move |_| is_account))
 }
 
 /// Returns the path of every section for which [`names_in`] has keys. A path may be repeated.
 pub(crate) fn section_paths() -> impl Iterator<Item = &'static str> {
-    let added = ADDED.iter().flat_map(|key| key.names).filter_map(|name| name.rsplit_once('.'));
     let accounts = ["postgresql.authentication.superuser", "postgresql.authentication.replication"];
     let paths = SECTIONS.iter().map(|(path, _)| *path).chain(NESTED.iter().map(|(path, _)| *path));
-    paths.chain(added.map(|(path, _)| path)).chain(accounts)
+    paths.chain(accounts)
 }
 
 /// Returns the top-level key of the dynamic configuration that has this name or alias.
 pub(crate) fn dynamic(name: &str) -> Option<&'static Key> {
-    RELEASED_DYNAMIC.iter().chain(ADDED_DYNAMIC).find(|key| key.names.contains(&name))
+    DYNAMIC.iter().find(|key| key.names.contains(&name))
 }
 
 /// Returns this key of `postgresql`, if it is valid in the dynamic configuration.

@@ -11,7 +11,6 @@ use serde_json::{Map, Value};
 pub mod dynamic;
 pub mod hba_check;
 pub(crate) mod keys;
-mod node;
 pub mod parse;
 pub mod public;
 pub mod redact;
@@ -19,7 +18,6 @@ pub mod reload_diff;
 pub mod section;
 pub mod value;
 
-pub use dynamic::additions::DynamicAdditions;
 pub use dynamic::effective::effective;
 pub use dynamic::ignore_slots::IgnoredSlot;
 pub use dynamic::model::{
@@ -27,11 +25,9 @@ pub use dynamic::model::{
     SynchronousMode,
 };
 pub use dynamic::overridden::overridden;
-pub use node::NodeConfig;
 pub use parse::diagnostics::Fault;
 pub use parse::load::{
-    NodeReading, Reading, find_place, load, named_password_files, read_for_client, read_node,
-    read_parts, whole,
+    Reading, find_place, load, named_password_files, read_for_client, read_parts, whole,
 };
 pub use parse::yaml::{repair_indentation, value as yaml_value};
 pub use section::bootstrap::{Bootstrap, CreateMethod, CustomMethod};
@@ -50,11 +46,23 @@ pub use section::raft_access::PeerAccess;
 pub use section::raft_tls::RaftTls;
 pub use section::rest_tls::{ClientTls, ServerTls, VerifyClient, fingerprint};
 pub use section::rest_users::{RestRole, RestUser};
+pub use section::restore::RestoreSettings;
 pub use section::site::CrossSite;
 pub use section::tags::Tags;
 pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
 pub use value::shell_words::{quote as quote_word, split as command_words};
+
+/// The section `peer_cluster` of a dynamic configuration.
+pub(crate) struct DynamicAdditions {
+    pub(crate) peer_cluster: Option<StandbyCluster>,
+}
+
+impl DynamicAdditions {
+    pub(crate) fn of(config: Option<&Value>) -> DynamicAdditions {
+        DynamicAdditions { peer_cluster: config.and_then(Dynamic::peer_cluster_in) }
+    }
+}
 
 /// Returns the keys of the section at `path`, for tests that cover every key.
 #[cfg(feature = "testing")]
@@ -77,7 +85,6 @@ pub const LIBPQ_KEYWORDS: [&str; 10] = [
 ];
 
 /// A node's local configuration, with environment overrides applied. Secrets cannot be printed.
-/// A new key belongs in [`NodeConfig`].
 #[derive(Clone, Debug, Serialize)]
 pub struct Config {
     /// Path of the configuration file, for messages.
@@ -96,6 +103,9 @@ pub struct Config {
     pub bootstrap: Option<Bootstrap>,
     /// Section `postgresql`. A node without it is a witness.
     pub postgresql: Option<Postgresql>,
+    /// Section `restore`. It is empty on a witness.
+    #[serde(flatten)]
+    pub restore: RestoreSettings,
     /// Section `pgbouncer`. A node without it drives no pooler.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pgbouncer: Option<Pgbouncer>,
@@ -240,6 +250,10 @@ pub struct Raft {
     pub bind_addr: HostPort,
     /// Addresses of other nodes to contact first. The actual membership is stored in the Raft log.
     pub partner_addrs: Vec<HostPort>,
+    /// Whether a new cluster forms only while every partner responds.
+    pub requires_all_partners: bool,
+    /// Whether the other members may dial this node at the address from which it connects.
+    pub has_dynamic_address: bool,
     /// The secret shared by all nodes. See [`PeerAccess`] for the behavior without it.
     pub password: Option<Secret>,
     /// The previous secret, which is also accepted during a rolling change to `password`.

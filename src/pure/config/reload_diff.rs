@@ -8,10 +8,9 @@
 //! The effect of each key is declared in `keys.rs`.
 use std::fmt;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use super::keys::{self, Reload};
-use super::{Config, NodeConfig, PostgresSettings, Postgresql, Raft};
+use super::{Config, PostgresSettings, Postgresql, Raft};
 use crate::postgres::guc::recovery::ignored_target;
 
 /// The effect of a changed key.
@@ -37,7 +36,7 @@ const DEFERRED: [(Effect, &str); 3] = [
 ];
 
 /// Decodes a message in the response to a reload. Returns true if it reports a change that failed,
-/// and false if the change only takes effect later. The response is a released format.
+/// and false if the change only takes effect later. Clients rely on these prefixes.
 pub fn is_failure(message: &str) -> bool {
     !DEFERRED.iter().any(|(_, start)| message.starts_with(start))
 }
@@ -105,14 +104,6 @@ impl fmt::Display for Change {
 type Keys = Vec<(&'static str, Effect)>;
 
 /// Returns the configuration in effect after reloading `new` over `old`, and the changed keys.
-pub fn change_node(old: &NodeConfig, mut new: NodeConfig) -> (NodeConfig, Change) {
-    let (released, Change(mut keys)) = change(old, Config::clone(&new));
-    new.released = Arc::new(released);
-    add(&mut keys, keys::compare_added(old, &mut new));
-    (new, Change(keys))
-}
-
-/// Like [`change_node`], for the released keys.
 pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
     let mut keys = Keys::new();
     if old.tags.site() != new.tags.site() {
@@ -137,6 +128,7 @@ pub fn change(old: &Config, mut new: Config) -> (Config, Change) {
             new.postgresql = old.postgresql.clone();
         }
     }
+    add(&mut keys, keys::compare_restore(&old.restore, &mut new.restore));
     add(&mut keys, keys::compare_watchdog(&old.watchdog, &mut new.watchdog));
     (new, Change(keys))
 }

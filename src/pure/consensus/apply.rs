@@ -22,14 +22,13 @@ use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::legacy::Applier;
 use crate::cluster::state::log_entry::LogEntry;
-use crate::config::{Dynamic, DynamicAdditions};
+use crate::config::Dynamic;
 
 /// The replicated state and the effective dynamic configuration derived from it.
 pub struct AppliedState {
     cluster: ClusterState,
     applier: Applier,
     dynamic: Dynamic,
-    additions: DynamicAdditions,
     /// The configuration version from which `dynamic` was parsed, if there is one yet.
     dynamic_version: Option<u64>,
     /// Entries up to this index were committed in an earlier daemon run. Replaying them emits no
@@ -61,7 +60,6 @@ impl Default for AppliedState {
             cluster: ClusterState::default(),
             applier: Applier::default(),
             dynamic: Dynamic::from_value(None),
-            additions: DynamicAdditions::of(None),
             dynamic_version: None,
             replayed_to: 0,
             missed: missed::Missed::default(),
@@ -78,10 +76,6 @@ impl AppliedState {
 
     pub fn dynamic(&self) -> &Dynamic {
         &self.dynamic
-    }
-
-    pub(super) fn additions(&self) -> &DynamicAdditions {
-        &self.additions
     }
 
     pub fn ending(&self) -> Option<&Ending> {
@@ -290,7 +284,6 @@ impl AppliedState {
 
     fn parse_config(&mut self) {
         self.dynamic = self.cluster.dynamic();
-        self.additions = DynamicAdditions::of(self.cluster.config.as_ref());
     }
 }
 

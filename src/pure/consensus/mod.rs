@@ -53,7 +53,7 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::standby_cluster::hold;
 use crate::cluster::state::{ClusterState, Member};
 use crate::cluster::{Millis, RaftId};
-use crate::config::{Dynamic, DynamicAdditions};
+use crate::config::Dynamic;
 use crate::view::{ReceivedFacts, Reports, View};
 
 pub struct Consensus {
@@ -224,10 +224,6 @@ impl Consensus {
 
     pub fn dynamic(&self) -> &Dynamic {
         self.agreed.dynamic()
-    }
-
-    pub(crate) fn dynamic_additions(&self) -> &DynamicAdditions {
-        self.agreed.additions()
     }
 
     pub fn group(&self) -> Option<&Group> {

@@ -15,7 +15,7 @@ pub mod timeline;
 mod words;
 
 use super::config::redact::redacted;
-use super::config::{Config, Dynamic, NodeConfig};
+use super::config::{Config, Dynamic, Postgresql};
 use super::patroni::members;
 use super::patroni::snapshot::Snapshot;
 use super::view::{LocalView, View};
@@ -35,7 +35,7 @@ pub fn assemble(
     postgres: Value,
 ) -> Value {
     let snapshot = Snapshot { view, local, dynamic, config, now: view.now };
-    let mut node = to_value(config);
+    let mut node = configuration(config);
     node["effective_dynamic"] = to_value(dynamic);
     redacted(&json!({
         "schema": SCHEMA,
@@ -61,12 +61,19 @@ pub fn assemble(
     }))
 }
 
-/// Adds the keys of [`NodeConfig`] that are set to the configuration in a dump.
-pub fn add_keys(dump: &mut Value, config: &NodeConfig) {
-    if let (Some(shown), Value::Object(added)) = (dump["config"].as_object_mut(), redacted(config))
-    {
-        shown.extend(added.into_iter().filter(|(_, value)| !value.is_null()));
+/// Returns the node's configuration as a dump shows it, without passwords. The schema has four keys
+/// of other sections at the top level too.
+pub fn configuration(config: &Config) -> Value {
+    let own = config.postgresql.as_ref();
+    let mut shown = to_value(config);
+    if let Some(command) = own.and_then(|own| own.settings.callbacks.on_cutover.as_deref()) {
+        shown["on_cutover"] = command.into();
     }
+    shown["cutover_task_timeout_s"] =
+        own.map_or(Postgresql::CUTOVER_TASK_TIMEOUT_S, |own| own.cutover_task_timeout_s).into();
+    shown["requires_all_partners"] = config.raft.requires_all_partners.into();
+    shown["has_dynamic_address"] = config.raft.has_dynamic_address.into();
+    redacted(&shown)
 }
 
 /// Returns the dumps in a file, which is one dump or the output of `surus dump --all`.

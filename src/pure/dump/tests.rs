@@ -21,6 +21,24 @@ fn record(seq: usize, knowledge: Value) -> Value {
         "at_wall": at(seq)})
 }
 
+#[test]
+fn configuration_has_top_level_keys_of_schema_and_no_password() {
+    let text = "scope: s\nname: n\nrestapi: {listen: '127.0.0.1:1'}\n\
+        raft: {data_dir: /r, self_addr: '127.0.0.1:2', dynamic_address: true}\n\
+        postgresql: {listen: '127.0.0.1:3', data_dir: /d, cutover_task_timeout: 9, \
+        callbacks: {on_cutover: 'd password=zebra'}, authentication: {replication: {username: r}}}\n\
+        restore: {method: a, args: b, check: c}\n";
+    let config = crate::config::load("f".as_ref(), text, &Default::default());
+    let shown = super::configuration(&config.expect("the file is valid"));
+    let expected = json!({"restore_method": "a", "restore_args": "b", "restore_check": "c",
+        "on_cutover": "d password=<secret>", "cutover_task_timeout_s": 9,
+        "requires_all_partners": false, "has_dynamic_address": true});
+    for (key, value) in expected.as_object().expect("an object") {
+        assert_eq!(&shown[key], value, "{key}");
+    }
+    assert!(!shown.to_string().contains("zebra"), "{shown}");
+}
+
 /// Returns a dump with one decision, one suspension and one request.
 fn dump(node: &str, request: &str) -> Value {
     let event = |second, what: &str, by: &str, id: &str| {

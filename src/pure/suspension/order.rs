@@ -23,10 +23,8 @@ pub fn order(core: &Consensus, epoch: u64) -> Option<Order> {
         return Some(Order::Stop(StopReason::GaveWay));
     }
     let own = core.received_facts().get(&core.id())?;
-    (own.facts.phase == Phase::Leading).then_some(
-        match core.dynamic_additions().primary_suspend_timeout_ms {
-            0 => Order::Stop(StopReason::Disabled),
-            limit_ms => Order::Suspend { limit_ms },
-        },
-    )
+    (own.facts.phase == Phase::Leading).then_some(match core.dynamic().primary_suspend_timeout_ms {
+        0 => Order::Stop(StopReason::Disabled),
+        limit_ms => Order::Suspend { limit_ms },
+    })
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use surus_host::rest::handle::Handle;
 use surus_pure::cluster::state::command::Outcome;
-use surus_pure::config::NodeConfig;
+use surus_pure::config::Config;
 use surus_pure::postgres::state::PgState;
 use tokio::sync::{mpsc, watch};
 
@@ -28,8 +28,9 @@ impl Live {
         Live::start_with(node, 3_600_000, Outcome::Done, None)
     }
 
-    /// Starts a server whose complete configuration replaces that of the node.
-    pub fn with_config(node: Node, config: NodeConfig) -> Live {
+    /// Starts a server whose configuration is replaced once it listens, so that the files that
+    /// `config` names need not exist.
+    pub fn with_config(node: Node, config: Config) -> Live {
         Live::start_with(node, 3_600_000, Outcome::Done, Some(config))
     }
 
@@ -43,12 +44,7 @@ impl Live {
         Live::start_with(node, lease_ms, Outcome::Done, None)
     }
 
-    fn start_with(
-        mut node: Node,
-        lease_ms: u64,
-        outcome: Outcome,
-        config: Option<NodeConfig>,
-    ) -> Live {
+    fn start_with(mut node: Node, lease_ms: u64, outcome: Outcome, config: Option<Config>) -> Live {
         let port = free_ports(1)[0];
         node.config.restapi.listen.port = port;
         node.config.restapi.connect_address.port = port;
@@ -69,19 +65,16 @@ impl Live {
             actix_rt::System::new().block_on(async move {
                 let (view, views) = watch::channel(Arc::new(node.view));
                 let (requests, queue) = mpsc::channel(8);
-                let handle = Handle {
-                    config: Arc::new(RwLock::new(Arc::new(node.config))),
-                    view: views,
-                    local: watch::channel(Arc::new(node.local)).1,
-                    dynamic: watch::channel(Arc::new(node.dynamic)).1,
-                    requests,
-                };
+                let shared = Arc::new(RwLock::new(Arc::new(node.config)));
+                let local = watch::channel(Arc::new(node.local)).1;
+                let dynamic = watch::channel(Arc::new(node.dynamic)).1;
+                let handle = Handle::new(shared.clone(), views, local, dynamic, requests);
                 actix_rt::spawn(answer(queue, (view, outcome), record));
-                let server = match config {
-                    Some(config) => surus_host::rest::serve_node(handle, config),
-                    None => surus_host::rest::serve(handle).await,
-                };
+                let server = surus_host::rest::serve(handle).await;
                 let server = actix_rt::spawn(server.expect("the port is free"));
+                if let Some(config) = config {
+                    *shared.write().expect("the lock is not poisoned") = Arc::new(config);
+                }
                 ready.send(()).expect("the test is waiting");
                 let _ = server.await;
             });
@@ -240,13 +233,7 @@ fn port_in_use_returns_descriptive_error() {
     let mut node = leader();
     node.config.restapi.listen.port = live.port;
     let error = actix_rt::System::new().block_on(async move {
-        let handle = Handle {
-            config: Arc::new(RwLock::new(Arc::new(node.config))),
-            view: watch::channel(Arc::new(node.view)).1,
-            local: watch::channel(Arc::new(node.local)).1,
-            dynamic: watch::channel(Arc::new(node.dynamic)).1,
-            requests: mpsc::channel(1).0,
-        };
+        let handle = Handle::unconnected(node.config);
         surus_host::rest::serve(handle).await.err().expect("the port is in use").to_string()
     });
     let start = format!("could not listen on 127.0.0.1:{} (restapi.listen): ", live.port);

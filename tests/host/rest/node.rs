@@ -232,6 +232,7 @@ fn dynamic() -> Dynamic {
         max_timelines_history: 0,
         primary_start_timeout_ms: 300_000,
         primary_stop_timeout_ms: 0,
+        primary_suspend_timeout_ms: 30_000,
         synchronous_mode: SynchronousMode::Off,
         synchronous_mode_strict: false,
         synchronous_node_count: 1,
@@ -250,6 +251,7 @@ fn dynamic() -> Dynamic {
         ignored_slots: Vec::new(),
         standby_cluster: None,
         leaves_standby: false,
+        peer_cluster: None,
         warnings: Vec::new(),
     }
 }
@@ -278,6 +280,7 @@ fn config(number: u64) -> Config {
         raft: Raft::default(),
         bootstrap: None,
         postgresql: None,
+        restore: Default::default(),
         tags: Tags::default(),
         watchdog: Watchdog::default(),
         pgbouncer: None,

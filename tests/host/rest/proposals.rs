@@ -46,9 +46,8 @@ fn command_rejected_by_raft_is_reported_as_rejected() {
     }
 }
 
-/// The server of these tests is started with the released `Handle`, which has no other channel.
 #[test]
-fn cutover_is_proposed_through_released_handle() {
+fn refused_cutover_is_conflict() {
     let mut node = leader_of(&[1, 2, 3]);
     node.view.cluster.members.values_mut().for_each(|member| member.version = "0.5.0".into());
     node.view.raft.peers =

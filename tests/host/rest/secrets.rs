@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
-use surus_host::config::{examine_node, whole};
+use surus_host::config::{examine, whole};
 use surus_host::log::redact;
 use surus_pure::config::redact::{HIDDEN, redacted};
-use surus_pure::config::{Dynamic, DynamicAdditions, NodeConfig, key_names};
+use surus_pure::config::{Config, Dynamic, key_names};
 use surus_pure::patroni::auth::basic;
 
 use super::live::Live;
@@ -64,7 +64,7 @@ fn marker(number: usize) -> String {
 /// A configuration with a marker in every key that accepts one.
 struct Marked {
     file: Value,
-    config: NodeConfig,
+    config: Config,
     /// The key of each marker.
     keys: BTreeMap<String, String>,
     /// The markers that not even an admin may read.
@@ -117,7 +117,7 @@ impl Marked {
             keys.insert(marker, key);
         }
         let config = load(path, &marked);
-        let config = config.unwrap_or_else(|| panic!("{:?}", examine_node(path).faults));
+        let config = config.unwrap_or_else(|| panic!("{:?}", examine(path).faults));
         Marked { file: marked, config, keys, passwords }
     }
 }
@@ -133,22 +133,22 @@ fn with_key(mut tree: Value, key: &str, value: &Value) -> Value {
     tree
 }
 
-fn load(path: &Path, file: &Value) -> Option<NodeConfig> {
+fn load(path: &Path, file: &Value) -> Option<Config> {
     fs::write(path, file.to_string()).expect("write the file");
-    examine_node(path).config
+    examine(path).config
 }
 
 /// Returns true if the dynamic configuration uses this value, and does not only warn about it.
 fn is_effective(key: &str, value: &Value, marker: &str) -> bool {
     let dcs = with_key(json!({}), key, value);
     let dynamic = Dynamic { warnings: Vec::new(), ..Dynamic::from_value(Some(&dcs)) };
-    format!("{dynamic:?}{:?}", DynamicAdditions::of(Some(&dcs))).contains(marker)
+    format!("{dynamic:?}").contains(marker)
 }
 
 /// Counts the values that their type hides, and returns whether the marker remains visible.
-fn secret_fields(config: &NodeConfig, marker: &str) -> (usize, bool) {
-    let mut fields = json!([*config.released, config]);
-    fields[0]["warnings"].take();
+fn secret_fields(config: &Config, marker: &str) -> (usize, bool) {
+    let mut fields = json!(config);
+    fields["warnings"].take();
     let text = fields.to_string();
     (text.matches(HIDDEN).count(), text.contains(marker))
 }
@@ -193,8 +193,7 @@ fn no_redacted_output_shows_a_private_key() {
     (node.dynamic, node.view.cluster.config) = (Dynamic::from_value(Some(dcs)), Some(dcs.clone()));
     let admin = basic::header(config.restapi.authentication.as_ref().expect("an admin"));
     let admin = format!("Authorization: {admin}\r\n");
-    let released = (*config.released).clone();
-    let live = Live::with_config(node, config);
+    let live = Live::with_config(node, config.clone());
     let get = |route: &str, login: &str| live.raw(&format!("GET /{route} HTTP/1.0\r\n{login}\r\n"));
     let mut outputs = Vec::new();
     for route in ROUTES.split_whitespace() {
@@ -222,7 +221,7 @@ fn no_redacted_output_shows_a_private_key() {
     outputs.push(("view".into(), fs::read_to_string(dir.join("surus.html")).expect("the page")));
 
     // This is last, because registered secrets would also be hidden in the outputs above.
-    redact::register(&released);
+    redact::register(&config);
     let printed = [("a command's output".to_owned(), printed_by_command(&file, &passwords))];
 
     let found =

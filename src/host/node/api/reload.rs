@@ -9,7 +9,7 @@ use crate::node::{NodeContext, config_files, takeover, watchdog};
 use crate::os::procfs::blocking;
 use crate::peer::Access;
 use crate::postgres::{Connection, Server};
-use surus_pure::config::reload_diff::{Change, Effect, change_node, is_failure};
+use surus_pure::config::reload_diff::{Change, Effect, change, is_failure};
 use surus_pure::config::{Config, Fault, Raft};
 use surus_pure::consensus::membership::description::check_change;
 use surus_pure::problem::Problem;
@@ -31,13 +31,13 @@ pub async fn reload(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
         let extent = if result.is_ok() { "all of " } else { "" };
         tracing::error!("could not reload {extent}the configuration: {}", problems.join("; "));
     }
-    context.rest.backend.files().reload_problems = problems;
+    context.rest.handle.files().reload_problems = problems;
     result
 }
 
 async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Problem> {
-    let old = context.node_config();
-    let reading = config::examine_node(&old.path);
+    let old = context.config();
+    let reading = config::examine(&old.path);
     let Some(new) = reading.config else {
         let faults: Vec<String> = reading.faults.iter().map(Fault::to_string).collect();
         return Err(faults.join("; ").into());
@@ -49,13 +49,13 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
     }
     let (view, member) = (context.view(), local_member::member_of(&new));
     check_change(&view.cluster, (context.id, &member), |id| context.reports(&view).get(id))?;
-    let (mut new, mut changed) = change_node(&old, new);
-    redact::register_node(&new);
+    let (mut new, mut changed) = change(&old, new);
+    redact::register(&new);
     apply_rejectable_changes(context, &old, &mut new, &mut changed);
     for warning in &new.warnings {
         tracing::warn!("configuration: {warning}");
     }
-    context.rest.backend.set_config(new);
+    store_config(context, new);
     let is_creating = view.cluster.config.is_none() && context.config().bootstrap.is_some();
     if is_creating {
         takeover::apply_first_config(context);
@@ -159,7 +159,7 @@ async fn new_access(context: &NodeContext) -> Result<Access, Problem> {
     blocking(move || Access::of(&config, is_member)).await?
 }
 
-/// Replaces the values of the released keys.
+/// Replaces the configuration that the node and the REST API use.
 fn store_config(context: &NodeContext, config: Config) {
     let mut current = context.config.write().unwrap_or_else(|poisoned| poisoned.into_inner());
     *current = Arc::new(config);

@@ -41,13 +41,13 @@ impl Task for ArchiveBacklog {
         // Status files can remain from a time when archive_mode was on.
         let is_failing = self.stands_still(clock::now(), waiting.into_iter().min())
             && context.server()?.archiving().await? != Archiving::Off;
-        context.rest.backend.files().is_archive_failing = is_failing;
+        context.rest.handle.files().is_archive_failing = is_failing;
         Ok(())
     }
 
     fn withdraw(&mut self, context: &NodeContext) {
         self.oldest = None;
-        context.rest.backend.files().is_archive_failing = false;
+        context.rest.handle.files().is_archive_failing = false;
     }
 }
 

@@ -33,7 +33,7 @@ impl Task for LastBackup {
             Err(error) => Err(problem!("could not read the time of {}: {error}", path.display())),
         };
         let time = blocking(read).await??;
-        context.rest.backend.files().last_backup_at = time;
+        context.rest.handle.files().last_backup_at = time;
         Ok(())
     }
 }
@@ -54,9 +54,9 @@ mod tests {
         let file = fs::File::create(directory.join(LAST_BACKUP)).expect("a file");
         file.set_modified(UNIX_EPOCH + Duration::from_secs(1000)).expect("the time is set");
         assert_eq!(LastBackup.run(&node.context).await, Ok(()));
-        assert_eq!(node.context.rest.backend.files().last_backup_at, Some(1000));
+        assert_eq!(node.context.rest.handle.files().last_backup_at, Some(1000));
         fs::remove_file(directory.join(LAST_BACKUP)).expect("the file exists");
         assert_eq!(LastBackup.run(&node.context).await, Ok(()));
-        assert_eq!(node.context.rest.backend.files().last_backup_at, None);
+        assert_eq!(node.context.rest.handle.files().last_backup_at, None);
     }
 }

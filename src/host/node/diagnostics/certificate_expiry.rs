@@ -72,7 +72,7 @@ impl CertificateExpiry {
             is_new
         });
         let now_s = clock::epoch_s() as i64;
-        let files = context.rest.backend.files().certificates.clone();
+        let files = context.rest.handle.files().certificates.clone();
         for (file, expires_at) in
             [context.with_snapshot(certificates::expiry_times), files].concat()
         {

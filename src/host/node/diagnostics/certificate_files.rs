@@ -87,7 +87,7 @@ pub(super) async fn inspect(context: &NodeContext) -> Inspection {
             Err(problem) => found.findings.push(unchecked("PostgreSQL's certificate", problem)),
         }
     }
-    context.rest.backend.files().certificates = ends;
+    context.rest.handle.files().certificates = ends;
     found
 }
 

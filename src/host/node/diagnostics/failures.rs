@@ -18,7 +18,7 @@ pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
         failures.foreign_history.clone(),
         failures.physical_slots.as_deref().map(slots_not_created),
         failures.logical_slots.as_deref().map(slots_not_created),
-        context.rest.backend.files().is_archive_failing.then(archive_stalled),
+        context.rest.handle.files().is_archive_failing.then(archive_stalled),
     ];
     let callbacks = context.callbacks.borrow().failures().into_iter();
     let callbacks = callbacks.map(|(action, it)| callback_failed(action, &it.at, it.code));

@@ -5,16 +5,15 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use crate::config::bin_dir::unusable_programs;
-use crate::config::{check_restart, examine_node};
+use crate::config::{check_restart, examine};
 use crate::node::provision::preflight::is_serving;
 use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::provision::custom_method;
 use crate::rest::server::tls::check_files;
-use surus_pure::config::reload_diff::change_node;
-use surus_pure::config::section::restore::on_cutover;
-use surus_pure::config::{Fault, NodeConfig};
+use surus_pure::config::reload_diff::change;
+use surus_pure::config::{Config, Fault};
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::next_start::{self, cannot_restart, invalid_config, unchecked};
 
@@ -23,7 +22,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Returns the findings. Waits for the disks without a timeout.
 pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
-    let (config, hooks) = (context.node_config(), hooks(context));
+    let (config, hooks) = (context.config(), hooks(context));
     // A cutover replaces the data and the binaries.
     let is_stable = context.flows.borrow().cutover().is_none();
     let (server, is_serving) = (context.server().ok(), is_stable && is_serving(context));
@@ -33,7 +32,7 @@ pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
             let programs = unusable_programs(own, &server.bin_dir);
             found.extend(next_start::unusable_programs(&server.bin_dir, &programs));
             let check =
-                config.restore_check.as_deref().and_then(|it| server.script(it).ok()?.missing());
+                config.restore.check.as_deref().and_then(|it| server.script(it).ok()?.missing());
             found.extend(
                 check.map(|it| next_start::commands::missing_program("restore.check", &it)),
             );
@@ -46,13 +45,13 @@ pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
     let (checked, login) = tokio::join!(check, reconnect(context));
     let mut found = checked.unwrap_or_else(|problem| vec![unchecked("the next start", problem)]);
     found.extend(login);
-    found.extend(next_start::reload_failed(&context.rest.backend.files().reload_problems));
+    found.extend(next_start::reload_failed(&context.rest.handle.files().reload_problems));
     found
 }
 
 /// Reads the configuration file as the next start would, whether or not it was reloaded.
-fn of_file(current: &NodeConfig, is_serving: bool) -> Vec<Finding> {
-    let reading = examine_node(&current.path);
+fn of_file(current: &Config, is_serving: bool) -> Vec<Finding> {
+    let reading = examine(&current.path);
     let Some(new) = reading.config else {
         let faults: Vec<String> = reading.faults.iter().map(Fault::to_string).collect();
         return vec![invalid_config(&faults.join("; "))];
@@ -60,14 +59,13 @@ fn of_file(current: &NodeConfig, is_serving: bool) -> Vec<Finding> {
     let mut found: Vec<Finding> =
         check_restart(current, &new, is_serving).iter().map(cannot_restart).collect();
     found.extend(new.restapi.tls.as_ref().and_then(|it| check_files(it).err()).map(cannot_restart));
-    found.extend(next_start::changed_config(&change_node(current, new).1));
+    found.extend(next_start::changed_config(&change(current, new).1));
     found
 }
 
 /// Returns the key and the command line of each command that the daemon may run.
 fn hooks(context: &NodeContext) -> Vec<(String, String)> {
-    let (config, settings) = (context.node_config(), context.settings());
-    let on_cutover = on_cutover(&config, context.view().cluster.config.as_ref()).map(String::from);
+    let (config, settings) = (context.config(), context.settings());
     let callbacks = &settings.callbacks;
     let hooks = [
         ("pre_promote", &settings.pre_promote),
@@ -77,13 +75,13 @@ fn hooks(context: &NodeContext) -> Vec<(String, String)> {
         ("callbacks.on_restart", &callbacks.on_restart),
         ("callbacks.on_reload", &callbacks.on_reload),
         ("callbacks.on_role_change", &callbacks.on_role_change),
-        ("callbacks.on_cutover", &on_cutover),
+        ("callbacks.on_cutover", &callbacks.on_cutover),
     ];
     let hooks = hooks.into_iter().filter_map(|(key, it)| Some((key.to_owned(), it.clone()?)));
     let mut all: Vec<_> = hooks.filter(|(_, command)| !command.is_empty()).collect();
     if let Some(own) = &config.postgresql {
         let mut methods = own.methods(context.dynamic().standby_cluster.as_ref());
-        let restores = |name: &String| config.restore_method.as_ref() == Some(name);
+        let restores = |name: &String| config.restore.method.as_ref() == Some(name);
         methods.extend(own.spare_methods.iter().filter(|it| restores(&it.name)).cloned());
         for method in methods.iter().filter(|method| !method.command.is_empty()) {
             all.push((format!("{}.command", method.name), custom_method::command(method).into()));

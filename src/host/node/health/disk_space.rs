@@ -68,7 +68,7 @@ async fn publish_full_disks(context: &NodeContext) -> Duration {
         (full_notice(&config, &found), check_interval(&found), space, found)
     };
     let Ok((notice, interval, space, found)) = blocking(check).await else { return CHECK_INTERVAL };
-    context.rest.backend.files().spaces = directory_spaces(&found);
+    context.rest.handle.files().spaces = directory_spaces(&found);
     let mut seen = context.seen.borrow_mut();
     if seen.remarks.full_disk.is_some() != notice.is_some() {
         context.wake.poll.notify_one();

@@ -33,15 +33,15 @@ impl Keeper {
             load(context).await?;
             self.saved = Some(0);
         }
-        context.rest.backend.first_failures().release(&moment());
+        context.rest.handle.first_failures().release(&moment());
         add_excerpts(context).await?;
-        let revision = context.rest.backend.first_failures().revision();
+        let revision = context.rest.handle.first_failures().revision();
         if self.saved == Some(revision)
             || !self.backoff.is_due(clock::now(), context.backoff_conditions())
         {
             return Ok(());
         }
-        let text = context.rest.backend.first_failures().to_text();
+        let text = context.rest.handle.first_failures().to_text();
         let state_dir = context.config().raft.data_dir.clone();
         if let Err(error) = blocking(move || file::write(&state_dir, &text)).await? {
             self.backoff.record_failure(clock::now(), WRITE_DELAYS, 0);
@@ -58,9 +58,9 @@ impl Keeper {
 
 /// Reports the faults that are conditions. Flows and tasks report their own errors.
 fn observe(context: &NodeContext) {
-    let backend = &context.rest.backend;
-    context.with_snapshot(|snapshot| backend.first_failures().observe_service(snapshot, moment()));
-    let is_archive_failing = backend.files().is_archive_failing;
+    let handle = &context.rest.handle;
+    context.with_snapshot(|snapshot| handle.first_failures().observe_service(snapshot, moment()));
+    let is_archive_failing = handle.files().is_archive_failing;
     let seen = context.seen.borrow();
     let failures = &seen.server.failures;
     let conditions = [
@@ -88,27 +88,26 @@ async fn load(context: &NodeContext) -> Result<(), Problem> {
         }
         stored => stored.context(action)?,
     };
-    context.rest.backend.first_failures().resume(stored, clock::now());
+    context.rest.handle.first_failures().resume(stored, clock::now());
     Ok(())
 }
 
 async fn add_excerpts(context: &NodeContext) -> Result<(), Problem> {
-    let due = context.rest.backend.first_failures().due();
+    let due = context.rest.handle.first_failures().due();
     if due.is_empty() {
         return Ok(());
     }
-    let (config, journal) = (context.node_config(), context.journal.borrow().reader());
+    let (config, journal) = (context.config(), context.journal.borrow().reader());
     let mut state = context
         .with_snapshot(|it| dump::assemble(it.view, it.local, it.dynamic, it.config, Value::Null));
-    let backend = context.rest.backend.clone();
+    let handle = context.rest.handle.clone();
     blocking(move || {
-        dump::add_keys(&mut state, &config);
         recent_logs::add(&mut state, &config, Vec::new());
         // The error and the logs are worth keeping even without the journal.
         let records = journal.records().unwrap_or_default();
         for failure in due {
             let excerpt = failure.select_excerpt(&state, &records);
-            backend.first_failures().keep(&failure, excerpt);
+            handle.first_failures().keep(&failure, excerpt);
         }
     })
     .await
@@ -124,7 +123,7 @@ mod tests {
     /// Returns the failures that a dump of the node shows.
     fn dumped(node: &FakeNode) -> Value {
         let mut dump = json!({"logs": {"gaps": []}});
-        let current = node.context.rest.backend.first_failures();
+        let current = node.context.rest.handle.first_failures();
         recent_logs::add_first_failures(&mut dump, &node.context.config(), Some(&current));
         dump["first_failures"].take()
     }
@@ -138,7 +137,7 @@ mod tests {
         context.journal.borrow_mut().append("node", 1, &record).expect("the journal is writable");
         let mut earlier = moment();
         earlier.ms -= 10_000;
-        context.rest.backend.first_failures().report("disk", "the disk is full", earlier);
+        context.rest.handle.first_failures().report("disk", "the disk is full", earlier);
         context.seen.borrow_mut().remarks.full_disk = Some("the disk is full".into());
         let mut keeper = Keeper::default();
         assert_eq!(keeper.run(context).await, Ok(()));
@@ -150,10 +149,10 @@ mod tests {
         context.seen.borrow_mut().reloads += 1;
         assert_eq!(keeper.run(context).await, Ok(()));
 
-        *context.rest.backend.first_failures() = FirstFailures::default();
+        *context.rest.handle.first_failures() = FirstFailures::default();
         assert_eq!(dumped(&node), kept);
         assert_eq!(Keeper::default().run(context).await, Ok(()));
-        assert_eq!(context.rest.backend.first_failures().due(), []);
+        assert_eq!(context.rest.handle.first_failures().due(), []);
         assert_eq!(dumped(&node), kept);
     }
 }

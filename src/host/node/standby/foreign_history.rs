@@ -235,7 +235,7 @@ async fn check(
     let Some((_, target)) = found.filter(|(known, _)| known.is_confirmed) else { return Ok(None) };
     let (new, failures) = (finding(&target), &mut context.seen.borrow_mut().server.failures);
     new.iter().filter(|_| new != failures.foreign_history).for_each(log);
-    context.rest.backend.files().has_foreign_timeline = new.is_some();
+    context.rest.handle.files().has_foreign_timeline = new.is_some();
     failures.foreign_history = new;
     Ok(Some((running, target)))
 }

@@ -32,7 +32,7 @@ use surus_pure::backoff::Conditions;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::cluster::state::Member;
 use surus_pure::cluster::{Millis, RaftId};
-use surus_pure::config::{Config, Dynamic, NodeConfig, PostgresSettings, Postgresql, effective};
+use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective};
 use surus_pure::consensus::io::Input;
 use surus_pure::node::running_flows::Flows;
 use surus_pure::postgres::state::PgState;
@@ -145,11 +145,6 @@ pub struct Wake {
 impl NodeContext {
     pub fn config(&self) -> Arc<Config> {
         self.config.read().unwrap_or_else(|poisoned| poisoned.into_inner()).clone()
-    }
-
-    /// Like [`NodeContext::config`], with the keys that `Config` cannot hold.
-    pub(crate) fn node_config(&self) -> NodeConfig {
-        self.rest.backend.config()
     }
 
     pub fn dynamic(&self) -> Arc<Dynamic> {
@@ -311,7 +306,7 @@ impl NodeContext {
 
     /// Reports an error that is kept for dumps if `subject` continues to fail.
     pub(crate) fn report_failure(&self, subject: &str, error: &str) {
-        self.rest.backend.first_failures().report(subject, error, moment());
+        self.rest.handle.first_failures().report(subject, error, moment());
     }
 
     /// Like [`NodeContext::warn_once`], for failed work that is repeated until it succeeds. The

@@ -35,14 +35,14 @@ impl Mode {
 
     /// Returns the `bootstrap` section. A restore replaces the methods, script and rules.
     pub(crate) fn section(&self, context: &NodeContext) -> Bootstrap {
-        let config = context.node_config();
+        let config = context.config();
         let section = config.bootstrap.clone().unwrap_or_default();
         let Mode::Restore { job, .. } = self else { return section };
         // If the method is gone, the first step reports that.
         let method = restore::method(&config, &context.settings(), job).unwrap_or_default();
         Bootstrap {
             methods: vec![CreateMethod::Custom(method)],
-            post_bootstrap: config.restore_check,
+            post_bootstrap: config.restore.check.clone(),
             pg_hba: Vec::new(),
             ..section
         }
@@ -56,7 +56,7 @@ impl Mode {
     ) -> Result<CustomMethod, Problem> {
         match self {
             Mode::Restore { job, .. } => {
-                restore::method(&context.node_config(), &context.settings(), job)
+                restore::method(&context.config(), &context.settings(), job)
             }
             Mode::Member => self.section(context).custom(name).cloned().ok_or_else(|| {
                 problem!("bootstrap.{name} is no longer in the configuration file; add it back")

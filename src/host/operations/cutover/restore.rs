@@ -23,9 +23,9 @@ use crate::postgres::provision::tablespaces::waldir_of;
 use crate::storage::durable::reserve;
 
 pub(super) async fn check(context: &Rc<NodeContext>, job: &Restore) -> Result<Report, Problem> {
-    let (config, server) = (context.node_config(), context.server()?);
+    let (config, server) = (context.config(), context.server()?);
     let method = restore::method(&config, &context.settings(), job)?;
-    for command in [method.command.as_str()].into_iter().chain(config.restore_check.as_deref()) {
+    for command in [method.command.as_str()].into_iter().chain(config.restore.check.as_deref()) {
         if let Some(shown) = server.script(command)?.missing() {
             return Err(problem!(
                 "`{shown}` does not exist or is not executable on {}",
@@ -61,7 +61,7 @@ pub(super) async fn set_aside(
     let (saver, id) = (server.clone(), part.id);
     blocking(move || saver.save_member_files(id, waldir.as_deref())).await??;
     // A method that updates the files in place would delete the hidden entries.
-    let can_reuse = restore::keeps_data(&context.node_config(), job)
+    let can_reuse = restore::keeps_data(&context.config(), job)
         && !server.has_hidden_entries(&server.data_dir)?;
     let goal = Goal::MakeRoom { overwrite: job.overwrite, can_reuse };
     arrange(context, (&part.job, part.id), goal).await?;

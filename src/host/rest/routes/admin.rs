@@ -12,7 +12,6 @@ use super::read::parameters;
 use super::time_zone;
 use crate::os::clock;
 use crate::rest::auth::audit::RequestedChange;
-use crate::rest::backend::Backend;
 use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request, propose_wait_ms};
 use crate::rest::reply::Reply;
@@ -55,18 +54,18 @@ pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Probl
 }
 
 /// Like [`propose`], for any entry.
-pub(super) async fn propose_entry(backend: &Backend, entry: LogEntry) -> Result<Outcome, Problem> {
-    if backend.proposals.is_closed() {
-        // A program that has started the server with a `Handle` receives only released commands.
+pub(super) async fn propose_entry(handle: &Handle, entry: LogEntry) -> Result<Outcome, Problem> {
+    if handle.proposals.is_closed() {
+        // Without this channel, the node receives the entry as a command.
         let command = serde_json::to_value(&entry).and_then(|it| Deserialize::deserialize(&it));
-        return propose(&backend.handle, command.map_err(|error| error.to_string())?).await;
+        return propose(handle, command.map_err(|error| error.to_string())?).await;
     }
     let requested = async {
         let (reply, answer) = oneshot::channel();
-        backend.proposals.send((entry, reply)).await.map_err(|_| STOPPING)?;
+        handle.proposals.send((entry, reply)).await.map_err(|_| STOPPING)?;
         answer.await.map_err(|_| STOPPING)?
     };
-    await_outcome(&backend.handle, requested).await
+    await_outcome(handle, requested).await
 }
 
 async fn await_outcome(

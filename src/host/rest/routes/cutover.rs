@@ -16,7 +16,6 @@ use crate::config::local_member::server_of;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::upgrade::{self, Findings};
-use crate::rest::backend::Backend;
 use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
@@ -25,18 +24,17 @@ use crate::rest::{current, snapshot};
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts or controls an operation, and responds with the plan.
-pub(crate) async fn post(backend: &Backend, body: Body<'_>) -> Reply {
+pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
     let mut body = match body.optional().await {
         Ok(body) => body,
         Err(reply) => return reply,
     };
     time_zone::resolve(&mut body, "to_time");
     let request = cutover::parse(&body, Timestamp::now());
-    let (handle, config) = (&backend.handle, backend.config());
     let (needs_inventory, is_undo) =
         request.as_ref().map_or((false, false), |it| (it.needs_inventory(), it.is_undo()));
     let accepted =
-        request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, &config, it)));
+        request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, it)));
     let (plan, change) = match accepted {
         Err(answer) => return answer.into(),
         Ok((mut plan, None)) => {
@@ -47,7 +45,7 @@ pub(crate) async fn post(backend: &Backend, body: Body<'_>) -> Reply {
         }
         Ok((plan, Some(change))) => (plan, Change { at: clock::epoch_s(), ..change }),
     };
-    match propose_entry(backend, LogEntry::Cutover(change)).await {
+    match propose_entry(handle, LogEntry::Cutover(change)).await {
         Ok(Outcome::Done) => Reply::json(202, &json!(plan)),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),

@@ -6,9 +6,10 @@ use tokio::sync::Semaphore;
 use super::read::collect_dump;
 use crate::os::procfs::blocking;
 use crate::recent_logs;
-use crate::rest::backend::Backend;
+use crate::rest::current;
+use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
-use surus_pure::dump::{self, publish, recent};
+use surus_pure::dump::{publish, recent};
 use surus_pure::problem::ResultExt;
 
 /// The query parameter that selects this form of the dump.
@@ -17,14 +18,13 @@ pub(in crate::rest) const WITH_HISTORY: &str = "history";
 /// Limits the work that clients can cause to one thread.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
-pub(in crate::rest) async fn with_history(backend: &Backend) -> Reply {
+pub(in crate::rest) async fn with_history(handle: &Handle) -> Reply {
     let turn = ONE_AT_A_TIME.acquire().await;
-    let mut value = collect_dump(&backend.handle).await;
-    let (config, journal) = (backend.config(), backend.journal.get().cloned().unwrap_or_default());
-    let first_failures = backend.first_failures().clone();
+    let mut value = collect_dump(handle).await;
+    let (config, journal) = (current(handle), handle.journal.clone());
+    let first_failures = handle.first_failures().clone();
     let complete = move || {
         let _turn = turn;
-        dump::add_keys(&mut value, &config);
         let mut gaps = Vec::new();
         match recent_logs::in_time(move || journal.records().context("could not read its records"))
         {

@@ -10,7 +10,6 @@ use tokio::time::timeout;
 use crate::guard::suspension;
 use crate::os::clock;
 use crate::rest::auth::lockout;
-use crate::rest::backend::Backend;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
@@ -159,9 +158,9 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
 }
 
 /// Handles `GET /metrics`.
-pub(crate) fn metrics(backend: &Backend) -> Reply {
-    let files = backend.files().clone();
-    Reply::metrics(snapshot(&backend.handle, |snapshot| {
+pub(crate) fn metrics(handle: &Handle) -> Reply {
+    let files = handle.files().clone();
+    Reply::metrics(snapshot(handle, |snapshot| {
         metrics::text_with_certificates(snapshot, &files.certificates)
             + &metrics::wrong_passwords(snapshot, lockout::total())
             + &metrics::last_reload(snapshot, files.reload_problems.is_empty())
@@ -190,9 +189,8 @@ pub async fn saved(handle: &Handle) -> Reply {
 
 /// Handles `GET /dump`. Only a `trusted` client sees external commands' output and audit events.
 /// Only an admin sees the private values of the configuration.
-pub(crate) async fn dump(backend: &Backend, trusted: bool, is_admin: bool) -> Reply {
-    let mut value = collect_dump(&backend.handle).await;
-    dump::add_keys(&mut value, &backend.config());
+pub(crate) async fn dump(handle: &Handle, trusted: bool, is_admin: bool) -> Reply {
+    let mut value = collect_dump(handle).await;
     if !is_admin {
         public::hide_in_dump(&mut value);
     }

@@ -9,7 +9,6 @@ use actix_web::dev::{Server, ServerHandle};
 
 use super::tls::Tls;
 use crate::os::procfs::blocking;
-use crate::rest::backend::Backend;
 use crate::rest::handle::Handle;
 use crate::rest::{current, serve_at};
 use surus_pure::config::{Config, HostPort};
@@ -20,7 +19,7 @@ const RESPONSE_GRACE: Duration = Duration::from_millis(200);
 
 /// A running REST API server.
 pub struct Interface {
-    pub(crate) backend: Backend,
+    pub(crate) handle: Handle,
     tls: Arc<Tls>,
     now: RefCell<(HostPort, ServerHandle)>,
 }
@@ -32,15 +31,11 @@ impl Interface {
     /// Returns an error that names the address that cannot be bound or the TLS file that cannot be
     /// used.
     pub fn open(handle: Handle, listen: &HostPort) -> io::Result<Rc<Interface>> {
-        Interface::open_for(handle.into(), listen)
-    }
-
-    pub(crate) fn open_for(backend: Backend, listen: &HostPort) -> io::Result<Rc<Interface>> {
-        let tls = Tls::of(&current(&backend.handle)).map_err(io::Error::other)?;
-        let server = serve_at(backend.clone(), listen, tls.clone())?;
+        let tls = Tls::of(&current(&handle)).map_err(io::Error::other)?;
+        let server = serve_at(handle.clone(), listen, tls.clone())?;
         let now = RefCell::new((listen.clone(), server.handle()));
         actix::spawn(server);
-        Ok(Rc::new(Interface { backend, tls, now }))
+        Ok(Rc::new(Interface { handle, tls, now }))
     }
 
     /// Applies this TLS configuration to new connections. Open connections are not affected.
@@ -75,7 +70,7 @@ impl Interface {
     /// address.
     pub fn move_to(self: &Rc<Self>, listen: &HostPort) -> Result<(), Problem> {
         let current_address = self.now.borrow().0.clone();
-        match serve_at(self.backend.clone(), listen, self.tls.clone()) {
+        match serve_at(self.handle.clone(), listen, self.tls.clone()) {
             Ok(server) => {
                 let old = self.replace_server(listen, server);
                 actix::spawn(async move { old.stop(true).await });
@@ -100,7 +95,7 @@ impl Interface {
         let old = self.now.borrow().1.clone();
         old.stop(true).await;
         for listen in [&to, &from] {
-            match serve_at(self.backend.clone(), listen, self.tls.clone()) {
+            match serve_at(self.handle.clone(), listen, self.tls.clone()) {
                 Ok(server) => {
                     self.replace_server(listen, server);
                     return;
@@ -118,8 +113,8 @@ impl Interface {
 
     /// Stops the server.
     pub async fn close(&self) {
-        let handle = self.now.borrow().1.clone();
-        handle.stop(false).await;
+        let server = self.now.borrow().1.clone();
+        server.stop(false).await;
     }
 }
 

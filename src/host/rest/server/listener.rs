@@ -28,7 +28,7 @@ use crate::rest::auth::access;
 use crate::rest::auth::audit_file::AuditFile;
 use crate::rest::auth::lockout::Guesses;
 use crate::rest::auth::rate_limit::Rates;
-use crate::rest::backend::Backend;
+use crate::rest::handle::Handle;
 use crate::rest::health_check_clients::Balancers;
 use crate::rest::ui::WebView;
 use crate::rest::{current, dispatch};
@@ -55,7 +55,7 @@ struct ListenerState {
     balancers: web::Data<Balancers>,
     refused: web::Data<AuditFile>,
     web_view: web::Data<WebView>,
-    backend: Backend,
+    handle: Handle,
 }
 
 /// Serves on these TCP listeners as configured by `tls`, and on the local Unix socket in plain
@@ -66,9 +66,9 @@ struct ListenerState {
 pub(crate) fn serve(
     (listeners, local): (Vec<TcpListener>, Option<UnixListener>),
     tls: Arc<Tls>,
-    backend: Backend,
+    handle: Handle,
 ) -> io::Result<Server> {
-    let listener_state = ListenerState::new(backend);
+    let listener_state = ListenerState::new(handle);
     let mut server = Server::build().workers(1).shutdown_timeout(1).disable_signals();
     for listener in listeners {
         let (listener_state, tls, shutdown) =
@@ -143,14 +143,14 @@ fn mark_connection(stream: &DefaultHost<Stream>, extensions: &mut Extensions) {
 }
 
 impl ListenerState {
-    fn new(backend: Backend) -> ListenerState {
+    fn new(handle: Handle) -> ListenerState {
         let slots = Slots::new(rlimit::client_connection_limit(connection_limit::CONNECTIONS_MAX));
-        let refused = web::Data::new(AuditFile::open(&current(&backend.handle)));
+        let refused = web::Data::new(AuditFile::open(&current(&handle)));
         let guesses = web::Data::new(Guesses::default());
         let rates = web::Data::new(Rates::default());
         let balancers = web::Data::new(Balancers::default());
         let web_view = web::Data::new(WebView::default());
-        ListenerState { slots, guesses, rates, balancers, refused, web_view, backend }
+        ListenerState { slots, guesses, rates, balancers, refused, web_view, handle }
     }
 
     fn app(
@@ -164,8 +164,7 @@ impl ListenerState {
         Service: Service<Request, Future: 'static> + 'static,
         Future: 'static,
     > + use<> {
-        let app = App::new().app_data(web::Data::new(self.backend.handle.clone()));
-        let app = app.app_data(web::Data::new(self.backend.clone()));
+        let app = App::new().app_data(web::Data::new(self.handle.clone()));
         let app = app.app_data(self.guesses.clone()).app_data(self.refused.clone());
         let app = app.app_data(self.rates.clone()).app_data(self.balancers.clone());
         let app = app.app_data(self.web_view.clone()).default_service(web::to(dispatch));
@@ -197,7 +196,7 @@ impl ListenerState {
 
     fn slot(&self, stream: &TcpStream) -> Option<Slot> {
         let address = stream.peer_addr().ok()?.ip();
-        self.slots.take(address, access::is_preferred(address, &self.backend.handle))
+        self.slots.take(address, access::is_preferred(address, &self.handle))
     }
 }
 
@@ -223,7 +222,7 @@ mod tests {
              listen: 'h:1'\n  plain: reads\n  authentication: {{username: u, password: p}}\n",
             data_dir.display()
         );
-        ListenerState::new(crate::rest::handle::Handle::fake(&text).into())
+        ListenerState::new(Handle::fake(&text))
     }
 
     /// Spec: SEC-41.
@@ -268,7 +267,7 @@ mod tests {
     async fn remote_change_is_possible_over_tls() {
         let slot = tempfile::tempdir().expect("a directory");
         let door = listener_state(slot.path());
-        let tls = Tls::of(&current(&door.backend.handle)).expect("the node has a certificate");
+        let tls = Tls::of(&current(&door.handle)).expect("the node has a certificate");
         let http = HttpService::build().on_connect_ext(mark_connection).finish(door.app());
         let http = http.new_service(()).await.expect("the service starts");
         let ours = client(&[], SslMode::Prefer, None).expect("any server is trusted");

@@ -104,6 +104,7 @@ fn callbacks(local: &Callbacks, all: &Callbacks) -> Callbacks {
         on_restart: local_or_dynamic(&local.on_restart, &all.on_restart),
         on_reload: local_or_dynamic(&local.on_reload, &all.on_reload),
         on_role_change: local_or_dynamic(&local.on_role_change, &all.on_role_change),
+        on_cutover: local_or_dynamic(&local.on_cutover, &all.on_cutover),
     }
 }
 

@@ -32,6 +32,8 @@ pub struct Dynamic {
     /// Timeout for a clean shutdown of a primary in the synchronous modes. Zero means
     /// [`FAST_STOP_MS_MAX`].
     pub primary_stop_timeout_ms: u64,
+    /// The longest time for which the guard suspends the primary. Zero means that it never does.
+    pub primary_suspend_timeout_ms: u64,
     /// Whether commits wait for all synchronous standbys, or for any `synchronous_node_count`.
     pub synchronous_mode: SynchronousMode,
     /// Whether commits block while no synchronous standby is available.
@@ -72,6 +74,9 @@ pub struct Dynamic {
     pub standby_cluster: Option<StandbyCluster>,
     /// True if `standby_cluster` was removed and the cluster follows the remote until promotable.
     pub leaves_standby: bool,
+    /// The address of the other site, from the section `peer_cluster`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_cluster: Option<StandbyCluster>,
     /// Warnings about adjusted and ignored settings.
     pub warnings: Vec<String>,
 }

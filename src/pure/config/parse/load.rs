@@ -11,10 +11,10 @@ use super::tree::{Kind, Node};
 use super::yaml;
 use super::{env, patroni_forms, unknown_keys};
 use crate::config::section::{
-    bootstrap_parse, daemon, log, pgbouncer, postgresql_parse, site, tags,
+    bootstrap_parse, daemon, log, pgbouncer, postgresql_parse, restore, site, tags,
 };
 use crate::config::value::password_file;
-use crate::config::{Config, NodeConfig, hba_check};
+use crate::config::{Config, RestoreSettings, hba_check};
 use crate::postgres::slot;
 
 /// The result of loading a configuration: the value if it is usable, and all errors and warnings.
@@ -28,49 +28,19 @@ pub struct Reading {
     pub warnings: Vec<Fault>,
 }
 
-/// Like [`Reading`], with the added keys.
-#[derive(Debug, Default)]
-pub struct NodeReading {
-    pub config: Option<NodeConfig>,
-    pub faults: Vec<Fault>,
-    pub warnings: Vec<Fault>,
-}
-
-impl NodeReading {
-    pub fn into_released(self) -> Reading {
-        let NodeReading { config, faults, warnings } = self;
-        Reading { config: config.map(NodeConfig::into_released), faults, warnings }
-    }
-
-    /// Returns `reading` with the defaults of all added keys.
-    pub fn with_defaults(Reading { config, faults, warnings }: Reading) -> NodeReading {
-        let config = config.map(Arc::new).map(NodeConfig::with_defaults);
-        NodeReading { config, faults, warnings }
-    }
-}
-
 /// Parses one file's text and applies the environment. Returns all validation errors together.
 pub fn load(path: &Path, text: &str, env: &BTreeMap<String, String>) -> Result<Config, Vec<Fault>> {
     let reading = read_parts(path, &[(path.display().to_string(), text.to_string())], env);
     reading.config.ok_or(reading.faults)
 }
 
-/// Like [`read_node`], but returns only the released keys.
+/// Parses and merges several texts. Later texts override earlier ones, and the environment
+/// overrides all. `path` is the operator's file or directory. Each part has a name for messages.
 pub fn read_parts(
     path: &Path,
     parts: &[(String, String)],
     env: &BTreeMap<String, String>,
 ) -> Reading {
-    read_node(path, parts, env).into_released()
-}
-
-/// Parses and merges several texts. Later texts override earlier ones, and the environment
-/// overrides all. `path` is the operator's file or directory. Each part has a name for messages.
-pub fn read_node(
-    path: &Path,
-    parts: &[(String, String)],
-    env: &BTreeMap<String, String>,
-) -> NodeReading {
     let report = Report::default();
     let tree = complete(path, parts, env, &report).filter(|tree| {
         if tree.is_empty() {
@@ -82,8 +52,7 @@ pub fn read_node(
     });
     let config = tree.map(|tree| {
         unknown_keys::check(&tree, &report);
-        let top = Section::top(&tree, &report);
-        NodeConfig::read(Arc::new(read(path, &top, env)), &top)
+        read(path, &Section::top(&tree, &report), env)
     });
     let (faults, warnings) = report.finish();
     // A duplicate section hides keys, so it is reported before the errors that it has caused.
@@ -96,7 +65,7 @@ pub fn read_node(
         config.warnings = warnings.iter().map(Fault::to_string).collect();
         config
     });
-    NodeReading { config, faults, warnings }
+    Reading { config, faults, warnings }
 }
 
 /// Returns the merged texts as one value with the environment applied, or `None` on a parse error.
@@ -263,6 +232,10 @@ fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {
         restapi,
         raft,
         bootstrap: top.mentions("bootstrap").then(|| bootstrap_parse::read(&bootstrap)),
+        restore: match postgresql {
+            Some(_) => restore::read(&top.child("restore")),
+            None => RestoreSettings::default(),
+        },
         postgresql,
         pgbouncer: pooler.present().then(|| pgbouncer::read(&pooler)),
         tags: site::add_to(tags::read(&top.child("tags")), top),

@@ -2,8 +2,6 @@
 use serde::Serialize;
 use serde_json::Value;
 
-use super::restore_keys::Carried;
-
 /// Patroni's default template.
 const DEFAULT: &str = "%(asctime)s %(levelname)s: %(message)s";
 
@@ -12,9 +10,6 @@ const DEFAULT: &str = "%(asctime)s %(levelname)s: %(message)s";
 #[serde(transparent)]
 pub struct LogFormat {
     pieces: Vec<Piece>,
-    /// Kept here because the only other type with private fields in every `Config` is replicated.
-    #[serde(skip)]
-    pub(crate) restore_keys: Carried,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -69,15 +64,11 @@ impl LogField {
 
 impl Default for LogFormat {
     fn default() -> LogFormat {
-        LogFormat::parse(DEFAULT).unwrap_or(LogFormat::of(Vec::new()))
+        LogFormat::parse(DEFAULT).unwrap_or(LogFormat { pieces: Vec::new() })
     }
 }
 
 impl LogFormat {
-    fn of(pieces: Vec<Piece>) -> LogFormat {
-        LogFormat { pieces, restore_keys: Carried::default() }
-    }
-
     /// Parses a template. An empty template yields only the message.
     ///
     /// # Errors
@@ -101,7 +92,7 @@ impl LogFormat {
             };
         }
         pieces.push(Piece::Text(rest.to_owned()));
-        Ok(LogFormat::of(pieces))
+        Ok(LogFormat { pieces })
     }
 
     /// Formats a log line, without the trailing newline.

@@ -18,6 +18,5 @@ pub(crate) mod raft_tls;
 pub(crate) mod rest_tls;
 pub(crate) mod rest_users;
 pub mod restore;
-pub(crate) mod restore_keys;
 pub(crate) mod site;
 pub mod tags;

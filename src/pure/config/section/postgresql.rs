@@ -80,9 +80,14 @@ pub struct Postgresql {
     pub create_replica_methods: Vec<ReplicaMethod>,
     /// Methods that are defined but not listed. A standby cluster may refer to them.
     pub spare_methods: Vec<ReplicaMethod>,
+    /// The time limit of `on_cutover`, and of collecting statistics after a major upgrade.
+    pub cutover_task_timeout_s: u64,
 }
 
 impl Postgresql {
+    /// The default of `cutover_task_timeout`. It suffices for the full backup of a large database.
+    pub const CUTOVER_TASK_TIMEOUT_S: u64 = 12 * 3600;
+
     /// Returns the replica creation methods in order. A standby cluster has its own cluster-wide
     /// list, by default `basebackup`, of methods that are defined in each node's file.
     pub fn methods(&self, standby: Option<&StandbyCluster>) -> Vec<ReplicaMethod> {
@@ -150,6 +155,8 @@ pub struct Callbacks {
     pub on_reload: Option<String>,
     /// After a start in another role, a promotion, or the loss of leadership.
     pub on_role_change: Option<String>,
+    /// After a restore, a major upgrade or an undo. Patroni does not have this callback.
+    pub on_cutover: Option<String>,
 }
 
 /// A PostgreSQL account, with the settings that libpq needs to log in.

@@ -89,6 +89,9 @@ pub(crate) fn read(section: &Section, raft: &Raft, env: &BTreeMap<String, String
         rewind_options: copy_options(section, "rewind", &REWIND_FORBIDDEN),
         spare_methods: spare_methods(section, &listed),
         create_replica_methods: listed,
+        cutover_task_timeout_s: section
+            .integer("cutover_task_timeout", Some("s"), 1)
+            .map_or(Postgresql::CUTOVER_TASK_TIMEOUT_S, i64::unsigned_abs),
     }
 }
 
@@ -190,6 +193,7 @@ pub(crate) fn settings(section: &Section) -> PostgresSettings {
             on_restart: command(&callbacks, "on_restart"),
             on_reload: command(&callbacks, "on_reload"),
             on_role_change: command(&callbacks, "on_role_change"),
+            on_cutover: callbacks.filled_text("on_cutover"),
         },
         callbacks_wait: section
             .word("callbacks_mode", &["kill", "queue"])

@@ -1,4 +1,5 @@
-//! Reads the `restore` section and `on_cutover`, and builds the method of a restore from them.
+//! Reads the `restore` section, and builds the method of a restore from it.
+use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::cluster::cutover::Restore;
@@ -6,8 +7,7 @@ use crate::config::parse::reader::Section;
 use crate::config::value::method_options::passed_options;
 use crate::config::value::shell_words::quote;
 use crate::config::{
-    Config, CreateMethod, CustomMethod, NodeConfig, PostgresSettings, Postgresql, ReplicaMethod,
-    command_words,
+    Config, CreateMethod, CustomMethod, PostgresSettings, Postgresql, ReplicaMethod, command_words,
 };
 use crate::problem::{Problem, problem};
 
@@ -16,7 +16,29 @@ const PLACEHOLDERS: [&str; 4] = ["type", "target", "timeline", "backup"];
 /// The methods that copy a running server or create an empty one.
 pub(crate) const BUILT_IN: [&str; 3] = ["basebackup", "delta", "initdb"];
 
-pub(crate) fn read_method(section: &Section) -> Option<String> {
+/// Section `restore`: how this node restores a backup. The serialized names are those of a dump.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct RestoreSettings {
+    /// The name of the method that restores a backup.
+    #[serde(rename = "restore_method", skip_serializing_if = "Option::is_none")]
+    pub method: Option<String>,
+    /// Additional arguments of that method, with placeholders.
+    #[serde(rename = "restore_args", skip_serializing_if = "Option::is_none")]
+    pub args: Option<String>,
+    /// The command that checks the restored server.
+    #[serde(rename = "restore_check", skip_serializing_if = "Option::is_none")]
+    pub check: Option<String>,
+}
+
+pub(crate) fn read(section: &Section) -> RestoreSettings {
+    RestoreSettings {
+        method: read_method(section),
+        args: read_args(section),
+        check: section.filled_text("check"),
+    }
+}
+
+fn read_method(section: &Section) -> Option<String> {
     let name = section.filled_text("method")?;
     if BUILT_IN.contains(&name.as_str()) {
         section.fault("method", format!("`{name}` restores no backup; name a custom method"));
@@ -24,7 +46,7 @@ pub(crate) fn read_method(section: &Section) -> Option<String> {
     Some(name)
 }
 
-pub(crate) fn read_args(section: &Section) -> Option<String> {
+fn read_args(section: &Section) -> Option<String> {
     let args = section.filled_text("args")?;
     if let Err(why) = arguments(&args, |_| Some(String::new())) {
         section.fault("args", why.to_string());
@@ -32,26 +54,19 @@ pub(crate) fn read_args(section: &Section) -> Option<String> {
     Some(args)
 }
 
-/// Returns `on_cutover` from the node's file, or else from the dynamic configuration.
-pub fn on_cutover<'a>(config: &'a NodeConfig, dynamic: Option<&'a Value>) -> Option<&'a str> {
-    let shared = dynamic.and_then(|it| it["postgresql"]["callbacks"]["on_cutover"].as_str());
-    let shared = shared.filter(|command| !config.refuses_commands && !command.is_empty());
-    config.on_cutover.as_deref().or(shared)
-}
-
 /// Returns the bootstrap method that performs `restore` on this node.
 ///
 /// # Errors
 /// Returns an error if the node has no such method.
 pub fn method(
-    config: &NodeConfig,
+    config: &Config,
     settings: &PostgresSettings,
     restore: &Restore,
 ) -> Result<CustomMethod, Problem> {
     let own = config.postgresql.as_ref().ok_or("a witness does not run PostgreSQL")?;
     let mut method =
-        find(config, own, restore.method.as_deref().or(config.restore_method.as_deref()))?;
-    let args = config.restore_args.as_deref().unwrap_or_default();
+        find(config, own, restore.method.as_deref().or(config.restore.method.as_deref()))?;
+    let args = config.restore.args.as_deref().unwrap_or_default();
     if restore.backup.is_some() && !args.contains("{backup}") {
         return Err(problem!("--backup needs the placeholder {{backup}} in restore.args"));
     }
@@ -78,9 +93,9 @@ pub fn method(
 }
 
 /// Returns true if the method of `restore` is a replica method with `keep_data`.
-pub fn keeps_data(config: &NodeConfig, restore: &Restore) -> bool {
+pub fn keeps_data(config: &Config, restore: &Restore) -> bool {
     let Some(own) = &config.postgresql else { return false };
-    let name = restore.method.as_deref().or(config.restore_method.as_deref());
+    let name = restore.method.as_deref().or(config.restore.method.as_deref());
     let Ok(method) = find(config, own, name) else { return false };
     let mut all = own.create_replica_methods.iter().chain(&own.spare_methods);
     all.find(|it| it.name == method.name).is_some_and(|it| it.keep_data)
@@ -149,7 +164,7 @@ mod tests {
     use super::*;
     use crate::cluster::cutover::{Target, TargetKind};
 
-    fn load(more: &str) -> Result<NodeConfig, String> {
+    fn load(more: &str) -> Result<Config, String> {
         let text = format!(
             "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
              raft: {{data_dir: /r, self_addr: '127.0.0.1:2'}}\n\
@@ -157,7 +172,7 @@ mod tests {
              authentication: {{replication: {{username: r}}}}\n{more}"
         );
         let read =
-            crate::config::read_node("f".as_ref(), &[("f".into(), text)], &Default::default());
+            crate::config::read_parts("f".as_ref(), &[("f".into(), text)], &Default::default());
         read.config.ok_or_else(|| read.faults.iter().map(ToString::to_string).collect())
     }
 
@@ -211,7 +226,8 @@ mod tests {
     fn cutover_task_timeout_has_unit_and_default() {
         let (old, new) = (load("").expect("valid"), load("  cutover_task_timeout: 2min\n"));
         let new = new.expect("valid");
-        assert_eq!((old.cutover_task_timeout_s, new.cutover_task_timeout_s), (43_200, 120));
+        let timeout = |it: &Config| it.postgresql.as_ref().map(|own| own.cutover_task_timeout_s);
+        assert_eq!((timeout(&old), timeout(&new)), (Some(43_200), Some(120)));
         assert_eq!(new.warnings, old.warnings);
         assert!(load("  cutover_task_timeout: 0\n").is_err());
     }
@@ -221,11 +237,12 @@ mod tests {
         let old = load("").expect("the file is valid");
         let new = load("  callbacks: {on_cutover: x}\nrestore: {check: y}\n").expect("valid");
         assert_eq!(new.warnings, old.warnings);
-        let methods = |it: &NodeConfig| it.postgresql.clone().map(|own| own.spare_methods);
+        let methods = |it: &Config| it.postgresql.clone().map(|own| own.spare_methods);
         assert_eq!(methods(&new), methods(&old));
-        let (new, changed) = crate::config::reload_diff::change_node(&old, new);
-        assert_eq!(changed.to_string(), "applied: restore.check, postgresql.callbacks.on_cutover");
-        assert_eq!((new.restore_check.as_deref(), on_cutover(&new, None)), (Some("y"), Some("x")));
+        let (new, changed) = crate::config::reload_diff::change(&old, new);
+        assert_eq!(changed.to_string(), "applied: postgresql.callbacks, restore.check");
+        let on_cutover = new.postgresql.and_then(|own| own.settings.callbacks.on_cutover);
+        assert_eq!((new.restore.check.as_deref(), on_cutover.as_deref()), (Some("y"), Some("x")));
     }
 
     #[test]

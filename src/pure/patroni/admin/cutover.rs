@@ -18,7 +18,6 @@ use crate::cluster::failover::eligibility::is_promotable;
 use crate::cluster::rollout::readiness::is_strict;
 use crate::cluster::rollout::survey::Survey;
 use crate::cluster::state::log_entry::LogEntry;
-use crate::config::NodeConfig;
 use crate::config::effective;
 use crate::config::section::restore;
 use crate::patroni::Answer;
@@ -33,11 +32,7 @@ use crate::why::outage::{self, OutageKind};
 ///
 /// # Errors
 /// Returns the response if the request is refused.
-pub fn accept(
-    snapshot: &Snapshot,
-    config: &NodeConfig,
-    request: Request,
-) -> Result<(Plan, Option<Change>), Answer> {
+pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Change>), Answer> {
     let cluster = &snapshot.view.cluster;
     let known = cluster.cutover();
     let version = known.map_or(0, |it| it.version);
@@ -56,7 +51,7 @@ pub fn accept(
     let step = match (&request.action, known) {
         (Action::Restore(wanted), _) => {
             cluster.check_no_cutover().map_err(conflict)?;
-            start_restore(snapshot, config, wanted).map_err(refusal)?
+            start_restore(snapshot, wanted).map_err(refusal)?
         }
         (Action::Upgrade(wanted), _) => {
             cluster.check_no_cutover().map_err(conflict)?;
@@ -137,11 +132,7 @@ fn choose_member<'a>(
     chosen.or_else(|| copies::outdated_candidate(snapshot))
 }
 
-fn start_restore(
-    snapshot: &Snapshot,
-    config: &NodeConfig,
-    wanted: &RestoreRequest,
-) -> Result<Step, String> {
+fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, String> {
     let (survey, cluster) = (survey(snapshot), &snapshot.view.cluster);
     let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
     let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
@@ -183,7 +174,7 @@ fn start_restore(
     }
     if let Some(own) = snapshot.config.postgresql.as_ref().filter(|_| id == snapshot.view.own_id) {
         let settings = effective(own, snapshot.dynamic);
-        restore::method(config, &settings, &restore).map_err(|why| why.to_string())?;
+        restore::method(snapshot.config, &settings, &restore).map_err(|why| why.to_string())?;
     }
     Ok(Step::Start { job, member })
 }

@@ -33,7 +33,7 @@ async fn reload_applies_changed_file() {
 #[actix::test]
 async fn rejected_file_is_reported_until_a_reload_succeeds() {
     let node = FakeNode::new("  pg_ctl_timeout: 7\n");
-    let has_failed = || !node.context.rest.backend.files().reload_problems.is_empty();
+    let has_failed = || !node.context.rest.handle.files().reload_problems.is_empty();
     edit(&node, "timeout: 7", "timeout: [");
     assert!(reload(&node.context).await.is_err() && has_failed());
     edit(&node, "timeout: [", "timeout: 8");

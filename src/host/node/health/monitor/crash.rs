@@ -93,7 +93,7 @@ fn report(context: &NodeContext, what: &str, at: String) {
     let message = format!("PostgreSQL {what}");
     tracing::warn!("{message}");
     context.report_failure(SERVICE, &message);
-    context.rest.backend.files().crashes += 1;
+    context.rest.handle.files().crashes += 1;
     let event = note_crash(&context.config().name, what, at);
     let failures = &mut context.seen.borrow_mut().server.failures;
     failures.record_crash(message);

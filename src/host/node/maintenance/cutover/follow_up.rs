@@ -7,7 +7,6 @@ use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::cutover::{Change, Cutover, Step};
 use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::state::log_entry::LogEntry;
-use surus_pure::config::section::restore::on_cutover;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::node::state::context::NodeContext;
@@ -68,9 +67,9 @@ impl Task for FollowUp {
 
 /// Runs `on_cutover`, and collects the statistics that pg_upgrade has not kept. Returns the errors.
 async fn follow_up(context: &NodeContext, record: &Cutover) -> Option<String> {
-    let (config, view) = (context.node_config(), context.view());
+    let (config, settings) = (context.config(), context.settings());
     let callback = async {
-        let Some(command) = on_cutover(&config, view.cluster.config.as_ref()) else {
+        let Some(command) = &settings.callbacks.on_cutover else {
             return Ok(());
         };
         let program = context.server()?.script(command)?.allow_background_processes();
@@ -83,7 +82,7 @@ async fn follow_up(context: &NodeContext, record: &Cutover) -> Option<String> {
             false => Ok(()),
         }
     };
-    let limit = Duration::from_secs(config.cutover_task_timeout_s);
+    let limit = Duration::from_secs(config.postgresql.as_ref()?.cutover_task_timeout_s);
     let (called, analyzed) = tokio::join!(within(limit, callback), within(limit, analyze));
     let results = [called.context("on_cutover"), analyzed.context("could not collect statistics")];
     let problems = results.into_iter().filter_map(Result::err);

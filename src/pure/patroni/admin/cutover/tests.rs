@@ -6,7 +6,7 @@ use crate::cluster::cutover::tests::{promote, propose, restore_steps, take, thre
 use crate::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::cluster::state::{ClusterState, HistoryRow, Sync};
-use crate::config::{Dynamic, load};
+use crate::config::{Config, Dynamic, load};
 use crate::patroni::admin::reinit;
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
@@ -17,7 +17,7 @@ pub(super) struct Seen {
     pub(super) view: View,
     local: LocalView,
     dynamic: Dynamic,
-    config: NodeConfig,
+    config: Config,
 }
 
 /// Returns the report that the member `id` gives in this state of the cluster.
@@ -78,7 +78,6 @@ impl Seen {
         view.raft.peers = (1..=3).filter(|id| *id != own_id).map(peer).collect();
         (view.raft.voters, view.raft.quorum_at) = (vec![1, 2, 3], 100);
         let config = load("surus.yml".as_ref(), &text, &Default::default()).expect("a valid file");
-        let config = NodeConfig::with_defaults(config.into());
         Seen { view, local: LocalView::default(), dynamic: cluster.dynamic(), config }
     }
 
@@ -89,7 +88,7 @@ impl Seen {
 
     pub(super) fn request(&self, body: &Value) -> Result<(Plan, Option<Change>), Answer> {
         let now = "2030-01-01T12:00:00Z".parse().expect("a time");
-        accept(&self.snapshot(), &self.config, parse(body.as_object().expect("an object"), now)?)
+        accept(&self.snapshot(), parse(body.as_object().expect("an object"), now)?)
     }
 
     fn sql(&mut self, id: RaftId) -> &mut SqlFacts {
