@@ -98,7 +98,7 @@ const HOST: Rows = &[
     ("config", "postgres guard peer"),
     ("rest_client", "storage config rest/server/unix_socket"),
     ("rest", "rest_client daemon/panics"),
-    ("rest/backend", "storage/journal"),
+    ("rest/handle", "storage/journal"),
     ("rest/routes/cutover", "config/local_member config/bin_dir postgres/upgrade"),
     ("recent_logs", "postgres/postmaster/server_log storage/first_failures"),
     ("rest/routes/dump", "recent_logs"),

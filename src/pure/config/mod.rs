@@ -53,17 +53,6 @@ pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
 pub use value::shell_words::{quote as quote_word, split as command_words};
 
-/// The section `peer_cluster` of a dynamic configuration.
-pub(crate) struct DynamicAdditions {
-    pub(crate) peer_cluster: Option<StandbyCluster>,
-}
-
-impl DynamicAdditions {
-    pub(crate) fn of(config: Option<&Value>) -> DynamicAdditions {
-        DynamicAdditions { peer_cluster: config.and_then(Dynamic::peer_cluster_in) }
-    }
-}
-
 /// Returns the keys of the section at `path`, for tests that cover every key.
 #[cfg(feature = "testing")]
 pub fn key_names(path: &str) -> Vec<&'static str> {

@@ -8,7 +8,7 @@ use super::remote::RemoteRelation;
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, RemoteFacts};
 use crate::cluster::state::{ClusterState, Decision};
-use crate::config::{DynamicAdditions, StandbyCluster};
+use crate::config::{Dynamic, StandbyCluster};
 use crate::patroni::format::units::size;
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
@@ -22,7 +22,7 @@ impl ClusterState {
     /// Returns the address of `peer_cluster`, or `None` if it is not set or this is a standby
     /// cluster.
     pub fn peer(&self) -> Option<StandbyCluster> {
-        DynamicAdditions::of(self.config.as_ref()).peer_cluster.filter(|_| self.standby.is_none())
+        Dynamic::peer_cluster_in(self.config.as_ref()?).filter(|_| self.standby.is_none())
     }
 
     /// Returns the last poll of `peer_cluster` by the member that reports `facts`.
