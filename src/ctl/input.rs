@@ -5,7 +5,7 @@ use std::io::{self, BufRead, Read};
 use std::path::Path;
 
 use surus_host::os::input_file::{read_limited, read_stream_limited};
-use surus_pure::input::{decode, decode_json, first_invisible};
+use surus_pure::input::{decode, decode_json, decode_lossy, first_invisible};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Maximum size of a YAML or SQL file.
@@ -33,11 +33,9 @@ pub(crate) fn read_json(path: &Path, limit: u64) -> Result<String, Problem> {
 pub(crate) fn read_answer() -> Option<String> {
     let (mut input, mut answer) = (io::stdin().lock().take(ANSWER_BYTES_MAX), Vec::new());
     let length = input.read_until(b'\n', &mut answer).ok()?;
-    // A terminal without IUTF8 erases only the last byte of a letter.
-    let answer = String::from_utf8_lossy(&answer);
-    // PowerShell starts piped text with a byte order mark.
-    let answer = answer.trim_start_matches('\u{feff}').trim();
-    (length > 0 && input.limit() > 0).then(|| answer.to_owned())
+    // A terminal without IUTF8 erases only the last byte of a letter. PowerShell starts piped text
+    // with a byte order mark.
+    (length > 0 && input.limit() > 0).then(|| decode_lossy(&answer).trim().to_owned())
 }
 
 /// Runs a command and returns its exit code. If the command fails, names the first invisible

@@ -1,5 +1,5 @@
 //! Interactive prompts. The command is aborted if there is no terminal or the input has ended.
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, IsTerminal, Write};
 
 use super::input::read_answer;
 use super::render::terminal::printable;
@@ -16,21 +16,18 @@ pub fn ask(question: &str, default: Option<&str>) -> Outcome<String> {
     }
 }
 
-/// Prompts for a secret without echoing it.
+/// Prompts for a secret without echoing it. A script can pass the secret on standard input.
 pub fn ask_secret(question: &str) -> Outcome<String> {
-    let terminal = io::stdin();
-    let shown = rustix::termios::tcgetattr(&terminal).ok();
-    let mut hidden = shown.clone();
-    if let Some(modes) = &mut hidden {
-        modes.local_modes -= rustix::termios::LocalModes::ECHO;
-        rustix::termios::tcsetattr(&terminal, rustix::termios::OptionalActions::Now, modes).ok();
+    let question = format!("{question}: ");
+    if !io::stdin().is_terminal() {
+        return read(&question);
     }
-    let answer = read(&format!("{question}: "));
-    if let Some(modes) = &shown {
-        rustix::termios::tcsetattr(&terminal, rustix::termios::OptionalActions::Now, modes).ok();
-        super::render::table::line("");
-    }
-    answer
+    rpassword::prompt_password(question).map_err(|error| match error.kind() {
+        ErrorKind::UnexpectedEof | ErrorKind::Interrupted => Stop::Aborted,
+        _ => Stop::Error(format!(
+            "could not read from /dev/tty: {error}; pass the answer through a pipe instead"
+        )),
+    })
 }
 
 /// Prompts for confirmation and aborts the command unless the answer is yes.

@@ -25,13 +25,13 @@ use super::os::account::Account;
 use super::os::environment::is_private_variable;
 use super::os::input_file::read_limited;
 use permissions::{exposed_secret, exposure};
-use surus_pure::config::parse::characters::decode;
 use surus_pure::config::parse::diagnostics::Place;
 use surus_pure::config::value::password_file;
 use surus_pure::config::{
     self, Config, DEFAULT_SUPERUSER, Fault, Reading, named_password_files, read_for_client,
     read_parts,
 };
+use surus_pure::input::decode_lossy;
 
 pub use adoption::AdoptionCheck;
 pub use bin_dir::find_bin_dir;
@@ -81,7 +81,9 @@ fn has_any(env: &BTreeMap<String, String>, names: &[&str]) -> bool {
 }
 
 fn whole_configuration(env: &BTreeMap<String, String>) -> Option<String> {
-    env.get(CONFIGURATION_VARIABLE).filter(|text| !["", "{}"].contains(&text.trim())).cloned()
+    // The variable often holds the contents of a file, including its byte order mark.
+    let text = decode_lossy(env.get(CONFIGURATION_VARIABLE)?.as_bytes());
+    Some(text).filter(|text| !["", "{}"].contains(&text.trim()))
 }
 
 /// Like [`load_environment`], but also returns a configuration if no variable is set.
@@ -342,7 +344,7 @@ fn parts(path: &Path) -> Result<Vec<(String, String)>, Unreadable> {
             );
             return Err(Unreadable { fault: file_fault(path, message), is_absent: false });
         }
-        parts.push((file.display().to_string(), decode(&bytes)));
+        parts.push((file.display().to_string(), decode_lossy(&bytes)));
     }
     Ok(parts)
 }

@@ -1,8 +1,8 @@
 //! Decodes the text that users supply in files and requests, and names its invisible characters.
 //!
-//! Editors, PowerShell and web pages add characters that a user cannot see. Where such a character
-//! has no meaning it is accepted, and elsewhere the error names it. Files and request bodies
-//! can be UTF-8, or UTF-16 with a byte order mark, and can have CRLF line endings.
+//! Editors, PowerShell and web pages add characters that a user cannot see. An error names such a
+//! character. Files and request bodies can be UTF-8, or UTF-16 with a byte order mark, and can have
+//! CRLF line endings.
 //!
 //! The readers enforce these limits. A larger file is refused before it is read, and a pipe or
 //! device is read only up to the limit.
@@ -24,56 +24,54 @@
 //! | `raft.token_file`, or an answer to a prompt | 64 KiB | |
 use std::collections::BTreeSet;
 
+use encoding_rs::UTF_8;
+
 use crate::problem::{Problem, problem};
 
 /// Maximum size of a file with recorded state: a dump, a simulation history or a snapshot.
 pub const RECORDING_BYTES_MAX: u64 = 64 << 20;
 
-/// Returns the text of a file in UTF-8 or UTF-16, without its byte order mark.
+/// Returns the text of a file without its byte order mark. Only a mark selects UTF-16.
 ///
 /// # Errors
-/// Returns an error with the first line that is not valid in the encoding.
+/// Returns an error with the first line that has a null character or is not valid in the encoding.
 pub fn decode(bytes: &[u8]) -> Result<String, Problem> {
-    // Without a byte order mark, UTF-16 is recognized by the zero byte of an ASCII character.
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [1..0x80, 0, ..] => utf16(bytes, u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..0x80, ..] => utf16(bytes, u16::from_be_bytes)?,
-        _ => str::from_utf8(bytes)
-            .map_err(|error| invalid_encoding(&bytes[..error.valid_up_to()], "UTF-8"))?
-            .to_owned(),
-    };
-    Ok(if text.starts_with('\u{feff}') { text.trim_start_matches('\u{feff}').into() } else { text })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Problem> {
-    let (pairs, rest) = bytes.as_chunks();
-    let mut text = String::new();
-    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
-        let character = character.map_err(|_| invalid_encoding(text.as_bytes(), "UTF-16"))?;
-        text.push(character);
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    let line_of = |character| text.find(character).map(|at| text[..at].split('\n').count());
+    if let Some(line) = line_of('\0') {
+        return Err(problem!(
+            "line {line} contains a null character, as in UTF-16 without a byte order mark; save \
+             the text as UTF-8"
+        ));
     }
-    if rest.is_empty() { Ok(text) } else { Err(invalid_encoding(text.as_bytes(), "UTF-16")) }
+    match line_of(char::REPLACEMENT_CHARACTER).filter(|_| is_malformed) {
+        Some(line) => Err(problem!(
+            "line {line} is not valid {} text; save the text as UTF-8",
+            encoding.name()
+        )),
+        None => Ok(text.into_owned()),
+    }
 }
 
-fn invalid_encoding(before: &[u8], encoding: &str) -> Problem {
-    let line = before.split(|byte| *byte == b'\n').count();
-    problem!("line {line} is not valid {encoding} text; save the text as UTF-8")
+/// Returns the text of a file without its byte order mark. Invalid bytes become U+FFFD, which suits
+/// a format in which they can be harmless, as in a comment.
+pub fn decode_lossy(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.into_owned()
 }
 
-/// Like [`decode`], but also replaces the invisible characters between JSON tokens with spaces.
-/// Strings are not changed. The result need not be valid JSON.
+/// Decodes a JSON text, and checks it for the mistakes that a parser would miss or explain badly.
+/// The result need not be valid JSON.
 ///
 /// # Errors
-/// Also returns an error for a typographic quotation mark outside a string, and for a key that
-/// occurs twice in an object, of which a JSON parser would drop one. Returns an error for a text
-/// with so many values that parsing it could exhaust the memory.
+/// Returns the errors of [`decode`]. Returns an error for an invisible character or a typographic
+/// quotation mark outside a string, and for a key that occurs twice in an object. Returns an error
+/// for a text with so many values that parsing it could exhaust the memory.
 pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
     let text = decode(bytes)?;
-    let mut json = String::with_capacity(text.len());
     let (mut opened_at, mut is_escaped, mut last_string) = (None, false, "");
     let (mut keys, mut objects, mut line) = (BTreeSet::new(), Vec::new(), 1);
     let mut tree_bytes = 0;
-    for (at, mut character) in text.char_indices() {
+    for (at, character) in text.char_indices() {
         line += usize::from(character == '\n');
         tree_bytes += if opened_at.is_none() { parsed_bytes(character) } else { 0 };
         if tree_bytes > TREE_BYTES_MAX {
@@ -86,7 +84,7 @@ pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
             (Some(_), _) => {}
             (None, '"') => opened_at = Some(at),
             // The parser refuses this depth, so the rest of the text does not matter.
-            (None, '{') if objects.len() > PARSER_DEPTH_MAX => return Ok(json + &text[at..]),
+            (None, '{') if objects.len() > PARSER_DEPTH_MAX => break,
             (None, '{') => objects.push(std::mem::take(&mut keys)),
             (None, '}') => keys = objects.pop().unwrap_or_default(),
             (None, ':') => {
@@ -100,12 +98,17 @@ pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
                     "line {line}: {character} is a typographic quotation mark; replace it with \""
                 ));
             }
-            (None, _) if !character.is_ascii() && is_invisible(character) => character = ' ',
+            (None, _) if !character.is_ascii() => {
+                if let Some(name) = describe_invisible(character) {
+                    return Err(problem!(
+                        "line {line} contains {name} outside a string; remove it"
+                    ));
+                }
+            }
             (None, _) => {}
         }
-        json.push(character);
     }
-    Ok(json)
+    Ok(text)
 }
 
 /// The memory that a parsed text may occupy. A dump of the maximum size needs about as much.
@@ -153,7 +156,11 @@ pub fn is_invisible(character: char) -> bool {
 
 /// Names the first invisible character of `text`, for example `a no-break space (U+00A0)`.
 pub fn first_invisible(text: &str) -> Option<String> {
-    text.chars().find_map(|c| Some(format!("a {} (U+{:04X})", invisible(c)?, u32::from(c))))
+    text.chars().find_map(describe_invisible)
+}
+
+fn describe_invisible(character: char) -> Option<String> {
+    Some(format!("a {} (U+{:04X})", invisible(character)?, u32::from(character)))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 use std::{env, io};
 
 use comfy_table::Table;
+use textwrap::{Options, WordSplitter};
 
 /// Output is never narrower than this, because it would be unreadable.
 const WIDTH_MIN: usize = 20;
@@ -24,19 +25,11 @@ pub(crate) fn wrap(text: &str, width: Option<usize>) -> String {
 }
 
 fn wrap_line(line: &str, width: usize) -> String {
-    if width_of(line) <= width {
-        return line.to_owned();
-    }
-    let indent = &line[..line.len() - line.trim_start().len()];
-    let mut lines: Vec<String> = Vec::new();
-    for word in line.split_whitespace() {
-        match lines.last_mut() {
-            None => lines.push(format!("{indent}{word}")),
-            Some(last) if width_of(last) + width_of(word) < width => last.extend([" ", word]),
-            Some(_) => lines.push(format!("{indent}  {word}")),
-        }
-    }
-    lines.join("\n")
+    let words = line.trim_start();
+    let indent = &line[..line.len() - words.len()];
+    let hanging = format!("{indent}  ");
+    let options = Options::new(width).initial_indent(indent).subsequent_indent(&hanging);
+    textwrap::fill(words, options.break_words(false).word_splitter(WordSplitter::NoHyphenation))
 }
 
 /// Escapes all control characters except newline and tab, so that a name or message from the
@@ -81,7 +74,7 @@ mod tests {
 
     #[test]
     fn long_word_is_not_split() {
-        let token = "x".repeat(50);
+        let token = "x-y/".repeat(13);
         assert_eq!(
             wrap(&format!("token: {token} ok"), Some(20)),
             format!("token:\n  {token}\n  ok")

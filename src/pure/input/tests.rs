@@ -1,15 +1,25 @@
 //! Tests the decoding of text as editors, PowerShell and web pages produce it.
 use super::*;
 
+fn utf16(text: &str) -> [Vec<u8>; 2] {
+    [u16::to_le_bytes, u16::to_be_bytes].map(|unit| text.encode_utf16().flat_map(unit).collect())
+}
+
 #[test]
 fn byte_order_marks_and_utf16_are_decoded() {
-    let text = "{\"city\": \"Zürich 😀\"}\r\n";
-    for marked in [text.to_owned(), format!("\u{feff}{text}")] {
-        let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let big: Vec<u8> = marked.encode_utf16().flat_map(u16::to_be_bytes).collect();
-        for bytes in [marked.into_bytes(), little, big] {
-            assert_eq!(decode_json(&bytes), Ok(text.to_owned()), "{bytes:?}");
-        }
+    let text = "{\"city\": \"Zürich 😀 \u{fffd}\"}\r\n";
+    let marked = format!("\u{feff}{text}");
+    for bytes in utf16(&marked).into_iter().chain([text.into(), marked.into_bytes()]) {
+        assert_eq!(decode_json(&bytes), Ok(text.to_owned()), "{bytes:?}");
+        assert_eq!(decode_lossy(&bytes), text, "{bytes:?}");
+    }
+}
+
+#[test]
+fn utf16_without_byte_order_mark_is_named() {
+    for bytes in ["{\"a\": 1}", "{\"city\": \"Zürich\"}"].into_iter().flat_map(utf16) {
+        let error = decode_json(&bytes).expect_err("the encoding is not guessed");
+        assert!(error.says("UTF-16 without a byte order mark"), "{error}");
     }
 }
 
@@ -21,9 +31,12 @@ fn invalid_encoding_is_reported_with_its_line() {
 }
 
 #[test]
-fn invisible_characters_are_replaced_only_between_json_tokens() {
-    let json = decode_json("{\n\u{a0}\"a\\\"\u{a0}\":\u{200b}1}".as_bytes());
-    assert_eq!(json, Ok("{\n \"a\\\"\u{a0}\": 1}".to_owned()));
+fn invisible_character_between_json_tokens_is_named() {
+    let error = |text: &str| decode_json(text.as_bytes()).expect_err("the text is refused");
+    assert!(error("{\n\u{a0}\"a\": 1}").says("line 2 contains a no-break space (U+00A0)"));
+    assert!(error("{\"a\":\u{200b}1}").says("line 1 contains a zero-width space"));
+    let quoted = "{\"a\\\"\u{a0}\": 1}";
+    assert_eq!(decode_json(quoted.as_bytes()), Ok(quoted.to_owned()));
 }
 
 #[test]

@@ -51,7 +51,7 @@ fn files_saved_by_powershell_are_read() {
         fs::write(dir.path().join(name), bytes).expect("the file is written");
     };
     let record = r#"{"at": "1", "node": "n", "flow": "node", "record": {"to": "deciding"}}"#;
-    save("history", &format!("{{\"surus_history\": 1,\n\u{a0}\"transitions\": [{record}]}}"));
+    save("history", &format!("{{\"surus_history\": 1,\n \"transitions\": [{record}]}}"));
     save("chart", include_str!("../../../statecharts/restart.json"));
     save("change", "loop_wait: 5\n");
     let live = Live::start(leader());

@@ -36,12 +36,19 @@ fn change_with_a_part_that_has_no_effect_is_refused() {
 }
 
 #[test]
+fn no_break_space_between_json_tokens_is_named() {
+    let (code, response) =
+        Live::start(leader()).send("PATCH", "/config", "", "{\u{a0}\"ttl\": 40}");
+    assert!(code == 400 && response.contains("a no-break space"), "{code} {response}");
+}
+
+#[test]
 fn harmless_forms_of_a_request_are_accepted() {
     let live = Live::start(leader());
     for body in ["{}", "null", "\"\""] {
         assert_eq!(live.send("POST", "/reload/", "", body).0, 202, "{body}");
     }
-    assert_eq!(live.send("PATCH", "/config", "", "\u{feff}{\r\n\u{a0}\"loop_wait\": 5}").0, 200);
+    assert_eq!(live.send("PATCH", "/config", "", "\u{feff}{\r\n \"loop_wait\": 5}").0, 200);
     assert_eq!(live.send("POST", "/restart", "", r#"{"restart_pending": false}"#).0, 200);
 }
 

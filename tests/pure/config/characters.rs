@@ -1,6 +1,6 @@
 //! Tests of invisible and typographic characters, and of text encodings.
-use surus_pure::config::parse::characters::decode;
 use surus_pure::config::yaml_value;
+use surus_pure::input::decode_lossy;
 
 use super::*;
 
@@ -69,7 +69,16 @@ fn encodings_and_line_ends_do_not_change_the_meaning() {
         SAMPLE.replace('\n', "\r").into(),
     ];
     for bytes in files {
-        assert_eq!(yaml_value(&decode(&bytes)), expected);
+        assert_eq!(yaml_value(&decode_lossy(&bytes)), expected);
+    }
+}
+
+#[test]
+fn utf16_without_byte_order_mark_is_named() {
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<u8> = WITNESS.encode_utf16().flat_map(unit).collect();
+        let faults = format!("{:?}", read(&decode_lossy(&bytes)).expect_err("the file is refused"));
+        assert!(faults.contains("as in UTF-16 text"), "{faults}");
     }
 }
 

@@ -18,7 +18,7 @@ use crate::os::procfs;
 use crate::postgres::process::command::{TAIL_LINES, quoted};
 use crate::postgres::{Server, ServerLog};
 use crate::state_files;
-use lines::{decode, is_fatal, public_lines, text_of};
+use lines::{is_fatal, public_lines, text_of};
 use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
 use surus_pure::postgres::format::log_line::UNKNOWN;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -258,7 +258,7 @@ fn read_tail(mut log: File, start: u64) -> io::Result<String> {
     log.seek(SeekFrom::Start(start))?;
     let mut bytes = Vec::new();
     log.take(LOG_BYTES_READ).read_to_end(&mut bytes)?;
-    Ok(decode(&bytes))
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Number of lines kept before the fatal line, because they can name an invalid setting.

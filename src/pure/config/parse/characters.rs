@@ -8,12 +8,6 @@ use crate::config::redact::is_secret_name;
 use crate::config::value::scalar::{parse_bool, parse_int};
 use crate::input::invisible;
 
-/// Converts a file in UTF-8 or UTF-16 to text. Bytes that are invalid in UTF-8 become U+FFFD,
-/// because a comment in another encoding is harmless.
-pub fn decode(bytes: &[u8]) -> String {
-    crate::input::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
-}
-
 /// Returns the name of a character that resembles ASCII punctuation.
 fn typographic(c: char) -> Option<&'static str> {
     match c {

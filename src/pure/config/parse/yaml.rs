@@ -33,7 +33,7 @@ fn parse_with(
     report: &Report,
     report_duplicate: fn(&Report, Fault),
 ) -> Result<Node, Fault> {
-    let mut text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let mut text = text.replace("\r\n", "\n").replace('\r', "\n");
     if let Some((repaired, warning)) = repair_indentation(source, &text) {
         text = repaired;
         report.warn(warning);

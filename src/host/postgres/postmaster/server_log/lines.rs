@@ -2,10 +2,6 @@
 //!
 //! The log also contains clients' statements and rows. A message is therefore accepted only if it
 //! does not quote a statement, which can be recognized because SQL is the same in every language.
-use std::borrow::Cow;
-
-use encoding_rs::{EUC_JP, EUC_KR, GBK, ISO_8859_5, KOI8_U, WINDOWS_1251, WINDOWS_1252};
-
 use crate::log::redact::redact;
 use surus_pure::config::public::without_arguments;
 use surus_pure::postgres::format::log_line::{Message, OTHER, UNKNOWN, parse};
@@ -26,21 +22,6 @@ const STATEMENTS: &str = "ABORT ALTER ANALYSE ANALYZE BEGIN CALL CHECKPOINT CLOS
     IMPORT INSERT LISTEN LOAD LOCK MERGE MOVE NOTIFY PREPARE REASSIGN REFRESH REINDEX RELEASE \
     RESET REVOKE ROLLBACK SAVEPOINT SECURITY SELECT SET SHOW START TABLE TRUNCATE UNLISTEN UPDATE \
     VACUUM VALUES WAIT WITH";
-
-/// Converts a log to UTF-8. Each process writes in the encoding of its locale or database, so a
-/// line is decoded with the first encoding in which its label is known.
-pub fn decode(log: &[u8]) -> String {
-    let encodings = [EUC_JP, WINDOWS_1252, GBK, EUC_KR, KOI8_U, WINDOWS_1251, ISO_8859_5];
-    let lines = log.split_inclusive(|byte| *byte == b'\n').map(|line| {
-        let mut decoded = encodings
-            .iter()
-            .filter_map(|it| it.decode_without_bom_handling_and_without_replacement(line));
-        let text = std::str::from_utf8(line).ok().map(Cow::Borrowed);
-        text.or_else(|| decoded.find(|text| parse(text).is_some_and(|it| it.level != UNKNOWN)))
-            .unwrap_or_else(|| String::from_utf8_lossy(line))
-    });
-    lines.collect()
-}
 
 /// Returns the lines that are safe to publish, with English labels and without SQLSTATEs and
 /// secrets. A line with the level [`UNKNOWN`] may be shown only as the context of a failed start.
@@ -66,7 +47,11 @@ pub fn text_of<'a>(line: &'a str, level: &str) -> Option<&'a str> {
 }
 
 fn public_line(line: &str) -> Option<String> {
-    let Some(Message { prefix, level, text }) = parse(line) else {
+    let message = parse(line);
+    if has_unreadable_label(message.filter(|it| it.level != UNKNOWN).map_or(line, |it| it.prefix)) {
+        return None;
+    }
+    let Some(Message { prefix, level, text }) = message else {
         // The line continues a statement, or is the output of a command such as `restore_command`.
         return redact(Some(line).filter(|it| !it.starts_with('\t') && !has_statement(it))?);
     };
@@ -85,6 +70,13 @@ fn public_line(line: &str) -> Option<String> {
     let text = has_command.then(|| hide_command(text)).flatten().unwrap_or_else(|| text.into());
     // A quotation mark in the prefix would be redacted as the start of a literal.
     redact(&format!("{}{level}:  {text}", prefix.replace(['"', '\''], "")))
+}
+
+/// Returns true if a word before a colon was not valid UTF-8. A process writes in the encoding of
+/// its locale or database, so the word may be the label of a statement.
+fn has_unreadable_label(text: &str) -> bool {
+    let mut words = text.rsplit(':').skip(1).filter_map(|part| part.split_whitespace().next_back());
+    words.any(|word| word.contains(char::REPLACEMENT_CHARACTER))
 }
 
 /// Hides the arguments of a command in a message of any language. The command follows a colon, or
@@ -168,17 +160,21 @@ mod tests {
         }
     }
 
+    /// The labels are in KOI8-R, EUC-KR and Windows-1252.
     #[test]
-    fn legacy_encodings_are_decoded() {
-        for (encoding, line) in [
-            (GBK, "致命错误:  文件"),
-            (EUC_KR, "치명적오류:  파일"),
-            (EUC_JP, "FATAL:  ファイル"),
-            (KOI8_U, "ВАЖНО:  файл"),
-            (WINDOWS_1251, "ВАЖНО:  файл"),
-            (WINDOWS_1252, "FATAL:  Datei »x«"),
-        ] {
-            assert_eq!(decode(&encoding.encode(line).0), line);
+    fn line_with_unreadable_label_hides_its_statement() {
+        let public = |line: &[u8]| public_lines(&String::from_utf8_lossy(line));
+        let labels: [&[u8]; 3] =
+            [b"\xef\xf0\xe5\xf2\xe1\xf4\xef\xf2:  ", b"\xc4\xf5\xb8\xae:", b"REQU\xcaTE :  "];
+        for label in labels {
+            for statement in ["SELECT 'x1'", "SELCT x1", "SELCT 1 -- LOG:  x1"] {
+                let shown = public(&[b"10:00:00 UTC [7] ", label, statement.as_bytes()].concat());
+                assert!(shown.is_empty(), "{shown:?}");
+            }
         }
+        assert_eq!(
+            public(b"FATAL:  Datei \xbbx\xab: fehlt"),
+            ["FATAL:  Datei \u{fffd}x\u{fffd}: fehlt"]
+        );
     }
 }
