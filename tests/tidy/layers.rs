@@ -304,6 +304,7 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("Machine::start", "pure sim/fuzz", USE_FRAME),
     ("Machine::resume", "pure sim/fuzz", USE_FRAME),
     ("persist", "pure sim/fuzz host/consensus sim/driver/consensus", USE_FRAME),
+    ("facts::of", "sim/check sim/driver/monitor", "a node decides with `facts::own`"),
     ("statvfs", "host/os/disk_space", "use `DiskSpace::of`"),
     ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
     ("state_additions", "pure/cluster/failover/timelines pure/cluster/state", USE_ACCESSOR),

@@ -21,6 +21,7 @@ use surus_pure::cluster::failover::promotion_progress::has_declined;
 use surus_pure::cluster::slots::retention::retains_old_wal;
 use surus_pure::cluster::state::{ClusterState, Purpose};
 use surus_pure::cluster::{Millis, NEVER};
+use surus_pure::consensus::io::Input;
 use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::node::{Node, State};
 use surus_pure::machine::Flow;
@@ -96,24 +97,20 @@ impl NodeContext {
         self.config().tags.nofailover()
     }
 
-    /// Returns this node's current facts for local decisions. Unlike [`Self::facts`], the result
-    /// includes the promotion hold and the commit waits, which only the consensus tracks.
+    /// Returns this node's current facts for local decisions.
     pub(crate) fn own_facts(&self) -> Facts {
-        let (mut own, view) = (self.facts(0), self.view());
-        let Some(published) = view.facts.get(&self.id).map(|report| &*report.facts) else {
-            return own;
-        };
-        // Without the hold, a refused promotion would take effect later (P1).
-        own.promotion_hold = published.promotion_hold;
-        if let (Some(sql), Some(previous)) = (&mut own.sql, &published.sql) {
-            sql.carry_over_waits(previous);
-        }
-        own
+        let view = self.view();
+        self.observe(0).completed_from(view.facts.get(&self.id).map(|report| &*report.facts))
     }
 
-    /// Returns the report that this node passes to the consensus. It carries the `round` that
-    /// requested it, or 0 if unrequested. Decisions use [`Self::own_facts`] instead.
-    pub fn facts(&self, round: u64) -> Facts {
+    /// Passes a report to the consensus. `round` is the round that requested it, or 0 if none did.
+    pub(crate) fn send_report(&self, round: u64) {
+        self.feed_consensus(Input::Local(Box::new(self.observe(round))));
+    }
+
+    /// Returns the daemon's part of a report. The function is private, because a decision without
+    /// the consensus's part would miss the hold of a promotion (P1).
+    fn observe(&self, round: u64) -> Facts {
         let config = self.config();
         // To the cluster, an isolated server does not run.
         let is_isolated = self.is_isolated();

@@ -178,7 +178,7 @@ mod tests {
         let node = FakeNode::new("");
         node.update_view(|view| view.cluster.pause = Some(Pause::default()));
         node.context.seen.borrow_mut().remarks.set_blocked_upstream(Some(("n2", "it has more")));
-        let reported = || node.context.facts(0).remarks.len();
+        let reported = || node.context.own_facts().remarks.len();
         assert_eq!(reported(), 1);
         on_transition(&node.context, Node::ID, "deciding", "following", "");
         assert_eq!(reported(), 0);
@@ -251,7 +251,7 @@ mod tests {
             let request = FailoverRequest { scheduled_at, ..FailoverRequest::default() };
             node.update_view(|view| view.cluster.failover = Some(request));
             on_transition(&node.context, Node::ID, "leading", "rejecting_switchover", "");
-            node.context.facts(0).remarks
+            node.context.own_facts().remarks
         };
         assert!(
             reported(None).is_empty(),
@@ -266,7 +266,7 @@ mod tests {
         );
         node.update_view(|view| view.cluster.pause = None);
         on_transition(&node.context, StandbyLeader::ID, "streaming", "rejecting_switchover", "");
-        assert!(node.context.facts(0).remarks[0].contains("found no member"));
+        assert!(node.context.own_facts().remarks[0].contains("found no member"));
     }
 
     #[actix::test]
@@ -277,7 +277,7 @@ mod tests {
         let remarks = |to: &str| {
             node.context.seen.borrow_mut().remarks.switchover_obstacle = "replay is paused".into();
             on_transition(&node.context, Switchover::ID, "awaiting_candidate", to, "");
-            node.context.facts(0).remarks.concat()
+            node.context.own_facts().remarks.concat()
         };
         assert_eq!(remarks("stopping"), "");
         assert!(remarks("clearing").contains("found no ready candidate (replay is paused)"));

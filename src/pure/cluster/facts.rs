@@ -3,6 +3,7 @@
 pub mod candidacy;
 pub mod contradiction;
 mod data_directory;
+mod derived;
 pub mod failure;
 pub mod outage;
 pub mod poll_sequence;
@@ -16,7 +17,6 @@ pub mod wait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use super::failover::last_leader::LastLeader;
 use super::progress::StepReport;
 use super::slots::retention::Space;
@@ -27,18 +27,17 @@ use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
-use candidacy::Candidacy;
 use contradiction::Contradictions;
 use failure::Failure;
 use outage::{Component, Outage};
 use pooler::PoolerFacts;
-use promotion_hold::HoldRecord;
 use remote_activity::Activity;
 use slot_gap::SlotGap;
 use sql::{SqlFacts, SqlFailure};
 use wait::{CommandReport, WaitingFlow};
 
 pub use data_directory::DataDirectory;
+pub use derived::Derived;
 
 /// A node's latest report about itself. The receiver records its arrival time.
 ///
@@ -142,9 +141,6 @@ pub struct Facts {
     /// The timeline of this member's last promotion if that promotion failed, otherwise 0.
     #[serde(default)]
     pub failed_timeline: u32,
-    /// The last leader's WAL position as this node remembers it. The consensus sets it.
-    #[serde(default)]
-    pub last_leader: LastLeader,
     /// SHA-256 fingerprint (hexadecimal) of the REST API's self-signed certificate. `None` if it
     /// presents another certificate or none.
     #[serde(default)]
@@ -158,18 +154,11 @@ pub struct Facts {
     /// Notices for the member list: what the node dropped, what a pause prevents, and an outage.
     #[serde(default)]
     pub remarks: Vec<String>,
-    /// True if the node has had no contact with a Raft majority for `ttl`. The consensus sets it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_quorum: bool,
     /// Version of Surus that the node runs.
     pub version: String,
     /// Why the daemon could not use its Raft disk, in the last report before it exits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exit_reason: Option<String>,
-    /// Whether the member's configuration differs from its record in the replicated state. The
-    /// consensus sets it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_outdated_record: bool,
     /// The number of reloads of the member's configuration file, while the cluster does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reloads: Option<u64>,
@@ -183,26 +172,12 @@ pub struct Facts {
     /// down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wal_end: Option<(u32, Lsn)>,
-    /// The primary's position that an earlier daemon has saved, until a primary reports its own.
-    /// The consensus sets it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub saved_position: Option<SavedPosition>,
-    /// The point of the handover by which this site became the primary site. The consensus sets it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub handover: Option<HandoverPoint>,
-    /// Whether the promotion of this standby cluster is held. The consensus sets it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub promotion_hold: Option<HoldRecord>,
     /// What the standbys of the other site show to a standby leader that finds no primary there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote_activity: Option<Activity>,
     /// Whether a primary that `standby_cluster.host` lacks has answered the last poll.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unlisted_primary_responds: bool,
-    /// Whether the member must poll `peer_cluster` before it starts a primary, because it has seen
-    /// no leader in service since its start or a loss of the majority. The consensus sets it.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_leader: bool,
     /// The long step that the member is running.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub step: Option<StepReport>,
@@ -246,25 +221,29 @@ pub struct Facts {
     /// The permanent slots whose clients this daemon has seen disconnect within `member_slots_ttl`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disconnected_slots: Vec<String>,
-    /// The member's prospects in a Raft election, while it has had no quorum for `ttl`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub candidacy: Option<Candidacy>,
     /// The first segment that a stopped or former primary has not archived, and their number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unarchived_wal: Option<(String, usize)>,
     /// The newest timeline whose leader is known to have archived all histories up to its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_histories: Option<u32>,
-    /// The newest timeline that a server is known to have begun without a grant, as in a manual
-    /// promotion. The consensus sets it until a later timeline is reserved.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unreserved_timeline: Option<u32>,
-    /// True if a write to the Raft log has been pending for `ttl`. The member cannot apply a grant.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub raft_log_hangs: bool,
+    /// The facts that the consensus adds. Their keys are at the top level of the JSON object.
+    #[serde(flatten)]
+    pub derived: Derived,
 }
 
 impl Facts {
+    /// Completes a driver's observations with what the consensus has added to the node's last
+    /// `published` report. Both drivers use the result for the node's own decisions.
+    pub fn completed_from(mut self, published: Option<&Facts>) -> Facts {
+        let Some(published) = published else { return self };
+        self.derived = published.derived.clone();
+        if let (Some(sql), Some(previous)) = (&mut self.sql, &published.sql) {
+            sql.carry_over_waits(previous);
+        }
+        self
+    }
+
     /// Returns true if PostgreSQL is running but serves no clients, or only reads, because of an
     /// outage.
     pub fn hangs(&self) -> bool {

@@ -15,8 +15,8 @@ use super::raft::entry::Admission;
 use super::raft::reverted;
 use super::raft::unknown_entry::Unknown;
 use super::{Consensus, context_of};
-use crate::cluster::facts::Facts;
 use crate::cluster::facts::candidacy::Candidacy;
+use crate::cluster::facts::{Derived, Facts};
 use crate::cluster::failover::bounds::lower_bound::is_replaced;
 use crate::cluster::failover::bounds::saved::SavedBounds;
 use crate::cluster::state::Member;
@@ -134,20 +134,8 @@ impl Consensus {
         if !facts.leaving {
             self.requests.stay();
         }
-        facts.last_leader = self.evidence.seen.last_leader(self.agreed.cluster());
-        let (now, ttl_ms) = (self.clock.now, context_of!(self).ttl_ms());
-        facts.lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
-        if let Some(group) = self.raft.group().filter(|_| facts.lacks_quorum) {
-            let ((index, term), voters) = (group.log().last(), group.voters().to_vec());
-            facts.candidacy = Some(Candidacy { voters, log_end: (term, index) });
-        }
-        if self.raft.stuck_since().is_some_and(|since| now >= since + ttl_ms.max(STUCK_MS_MIN)) {
-            facts.raft_log_hangs = true;
-        }
-        self.add_bounds(&mut facts);
-        self.hold.annotate(self.agreed.cluster(), &mut facts);
-        self.requests.annotate(&mut facts);
-        self.continuity.annotate(&context_of!(self), &self.gossip, self.raft.voters(), &mut facts);
+        facts.derived = self.derive(&facts);
+        facts.remarks.extend(self.requests.refusal());
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
         let is_leaving = facts.leaving || self.requests.is_leaving();
         let own = self.gossip.describe(&context_of!(self), facts, is_leaving);
@@ -155,18 +143,30 @@ impl Consensus {
         self.gossip.send_own(&context_of!(self), &mut self.out);
     }
 
-    /// Adds the WAL positions that the arbiter needs if it has restarted.
-    fn add_bounds(&self, facts: &mut Facts) {
-        let cluster = self.agreed.cluster();
-        let mut points = self.evidence.seen.handover().into_iter().chain(self.saved.handover);
-        if let Some(point) = points.find(|it| it.applies_to(cluster, &cluster.timelines)) {
-            facts.handover = Some(point);
-        }
-        if let Some(timeline) = self.evidence.seen.unreserved_timeline(cluster) {
-            facts.unreserved_timeline = Some(timeline);
-        }
-        if let Some(position) = &self.saved.position {
-            facts.saved_position = Some(position.clone());
+    /// Returns the consensus's part of the report in which the driver has `observed` the rest.
+    fn derive(&mut self, observed: &Facts) -> Derived {
+        let ctx = context_of!(self);
+        let (now, ttl_ms, cluster) = (ctx.now, ctx.ttl_ms(), ctx.cluster);
+        let (seen, stuck_since) = (&self.evidence.seen, self.raft.stuck_since());
+        let lacks_quorum = now >= self.raft.quorum_at().max(self.gossip.started_at) + ttl_ms;
+        let candidacy = self.raft.group().filter(|_| lacks_quorum).map(|group| {
+            let (index, term) = group.log().last();
+            Candidacy { voters: group.voters().to_vec(), log_end: (term, index) }
+        });
+        let mut points = seen.handover().into_iter().chain(self.saved.handover);
+        let voters = self.raft.voters();
+        Derived {
+            last_leader: seen.last_leader(cluster),
+            lacks_quorum,
+            candidacy,
+            raft_log_hangs: stuck_since.is_some_and(|at| now >= at + ttl_ms.max(STUCK_MS_MIN)),
+            has_outdated_record: self.requests.has_outdated_record(),
+            awaits_leader: self.continuity.report(&ctx, &self.gossip, voters, observed),
+            // An arbiter that has restarted needs these WAL positions.
+            saved_position: self.saved.position.clone(),
+            handover: points.find(|it| it.applies_to(cluster, &cluster.timelines)),
+            unreserved_timeline: seen.unreserved_timeline(cluster),
+            promotion_hold: self.hold.report(cluster, observed),
         }
     }
 

@@ -70,7 +70,7 @@ pub enum Input {
     Peer { from: RaftId, message: PeerMessage },
     /// Write `number` and all earlier writes are durable.
     Persisted { number: u64 },
-    /// The latest facts about this node.
+    /// What the driver has observed about this node. The consensus replaces [`Facts::derived`].
     Local(Box<Facts>),
     /// Proposes a command. The result is an [`Output::Receipt`] with this ticket.
     Propose { ticket: u64, command: Command },

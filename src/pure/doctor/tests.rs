@@ -420,7 +420,7 @@ fn recovery_is_advised_only_if_no_member_can_become_arbiter() {
         (made.view.cluster.lease, made.view.raft.quorum_at) = (None, 0);
         for (id, (voters, index)) in (1..).zip(states) {
             let candidacy = Candidacy { voters: voters.to_vec(), log_end: (1, *index) };
-            made.facts(id).candidacy = Some(candidacy);
+            made.facts(id).derived.candidacy = Some(candidacy);
         }
         found(&made).iter().any(|it| it.remedy.contains("`surus recover`"))
     };

@@ -184,7 +184,7 @@ impl<'a> Snapshot<'a> {
             }
             Some(sql) => cluster.status.optime.max(sql.position()),
             None => {
-                let known = self.view.facts.values().map(|heard| heard.facts.last_leader);
+                let known = self.view.facts.values().map(|heard| heard.facts.derived.last_leader);
                 let last = known.max_by_key(|last| (last.epoch, last.on, last.at));
                 let last = last.unwrap_or_default().binding(cluster);
                 last.optime(cluster, &last.timelines(cluster))

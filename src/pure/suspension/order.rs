@@ -9,7 +9,7 @@ pub fn order(core: &Consensus, epoch: u64) -> Option<Order> {
     let cluster = core.cluster();
     // While its Raft disk hangs, this node applies no entries, but it still receives reports.
     let mut reports = cluster.members.keys().filter_map(|id| core.received_facts().get(id));
-    if reports.any(|report| report.facts.last_leader.epoch > epoch) {
+    if reports.any(|report| report.facts.derived.last_leader.epoch > epoch) {
         return Some(Order::Stop(StopReason::LeaseEnded));
     }
     if cluster.epoch < epoch {

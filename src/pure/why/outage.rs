@@ -168,7 +168,7 @@ fn uninitialized(snapshot: &Snapshot) -> Outage {
 /// Explains the loss of the quorum. A primary may still be running, in failsafe mode or in a pause.
 pub(crate) fn no_quorum(snapshot: &Snapshot) -> Outage {
     let (cluster, voters) = (&snapshot.view.cluster, &snapshot.view.raft.voters);
-    let candidacy = |id: &RaftId| Some((*id, facts(snapshot, *id)?.candidacy.as_ref()?));
+    let candidacy = |id: &RaftId| Some((*id, facts(snapshot, *id)?.derived.candidacy.as_ref()?));
     let all: Option<_> = cluster.members.keys().map(candidacy).collect();
     if all.is_some_and(|all| is_deadlocked(&all)) {
         let text = "no quorum: all members respond, but none can become the arbiter, because their \

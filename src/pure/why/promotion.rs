@@ -88,7 +88,7 @@ impl<'a> Contest<'a> {
     pub(super) fn new(snapshot: &'a Snapshot<'a>) -> Contest<'a> {
         let cluster = &snapshot.view.cluster;
         let holder = cluster.lease.as_ref().map(|lease| lease.holder);
-        let remembered = snapshot.view.facts.values().map(|heard| heard.facts.last_leader);
+        let remembered = snapshot.view.facts.values().map(|heard| heard.facts.derived.last_leader);
         let current = holder.and_then(|id| snapshot.heard(id));
         let current = current.map(|heard| heard.facts.as_leader(cluster.epoch));
         let last = remembered

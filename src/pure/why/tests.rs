@@ -359,7 +359,7 @@ fn lag_behind_saved_position_is_reported_with_failover_command() {
     let cluster = &mut fixture.view.cluster;
     (cluster.lease, cluster.decisions) = (None, vec![grant(2, "n1", Vec::new())]);
     fixture.sql(2).in_recovery = true;
-    fixture.facts(3).saved_position = Some(SavedPosition {
+    fixture.facts(3).derived.saved_position = Some(SavedPosition {
         system_identifier: "7".into(),
         epoch: 2,
         primary: "n1".into(),

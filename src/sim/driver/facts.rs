@@ -26,7 +26,14 @@ const SENDER_MS: Millis = 2500;
 /// The longest silence in ms for which a standby still reports itself as streaming.
 const STREAMS_MS: Millis = 1000;
 
-/// Returns the facts that this node publishes. `sql` is the result of its last poll.
+/// Returns this node's current facts for its own decisions.
+pub fn own(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context) -> Facts {
+    let published = host.daemon.as_ref().and_then(|daemon| daemon.published.as_deref());
+    of(host, sql, remote, ctx).completed_from(published)
+}
+
+/// Returns the daemon's part of a report. `sql` is the result of its last poll. Decisions use
+/// [`own`] instead.
 pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context) -> Facts {
     let postgres = &host.postgres;
     let (state, role) = state(postgres);

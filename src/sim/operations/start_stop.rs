@@ -297,7 +297,8 @@ fn background_outcome(host: &Host) -> Option<Outcome> {
 
 pub(super) fn write_buffers(world: &mut World, at: usize, work: &Work) -> Progress {
     let host = &mut world.hosts[at];
-    if work.polls == 1 && !writes_buffers_first(&facts::of(host, None, &world.remote, &world.ctx)) {
+    if work.polls == 1 && !writes_buffers_first(&facts::own(host, None, &world.remote, &world.ctx))
+    {
         return Done(Report::Done);
     }
     if background_outcome(host).is_some() {

@@ -68,7 +68,7 @@ pub(super) fn delays_stop(world: &World, at: usize, work: &Work) -> bool {
     let cluster = daemon.core.cluster();
     let may_wait = work.generation.is_none() && u64::from(work.polls) * POLL_MS < LEAVE_MS;
     let must_leave = || {
-        let own = facts::of(host, facts::sql(host, ctx), &world.remote, ctx);
+        let own = facts::own(host, facts::sql(host, ctx), &world.remote, ctx);
         let leader =
             cluster.leader().and_then(|name| daemon.core.reports(host.local(ctx)).named(name));
         must_leave_before_stop(&own, leader)

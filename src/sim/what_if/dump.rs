@@ -181,7 +181,7 @@ fn leader_position(
     if let Some(sql) = leader {
         return (sql.timeline.max(1), sql.position());
     }
-    let remembered = all.iter().map(|facts| facts.last_leader.binding(cluster));
+    let remembered = all.iter().map(|facts| facts.derived.last_leader().binding(cluster));
     let last = remembered.max_by_key(|it| (it.epoch, it.on, it.at)).unwrap_or_default();
     let servers = || all.iter().filter_map(|facts| facts.sql.as_ref());
     let timeline = match last.on.max(cluster.status.timeline) {

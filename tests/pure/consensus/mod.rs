@@ -400,7 +400,8 @@ fn every_member_reports_leader_position() {
     let follows = net.replica(one, 0);
     net.queue.push_back((one, Input::Local(Box::new(follows))));
     net.run(100);
-    let reported = net.cores[other].received_facts()[&(100 + one as u64)].facts.last_leader;
+    let reported =
+        net.cores[other].received_facts()[&(100 + one as u64)].facts.derived.last_leader();
     assert_eq!((reported.on, reported.at), (1, Lsn(500)));
 }
 

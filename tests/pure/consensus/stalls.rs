@@ -117,10 +117,11 @@ fn hang_after_deadline_does_not_stop_renewals() {
 fn report_of_later_lease_ends_suspension() {
     let (mut net, holder) = Net::with_ttl(3, 10);
     let other = (holder + 1) % 3;
-    let mut order_after_report = |epoch| {
+    let mut order_after_report = |epoch: u64| {
         let from = 100 + other as u64;
-        let mut report = Facts { raft_id: from, ..net.replica(other, 0) };
-        (report.last_leader.epoch, report.last_leader.on) = (epoch, epoch as u32);
+        let sent = serde_json::json!({"last_leader": {"epoch": epoch, "on": epoch, "at": 0}});
+        let derived = serde_json::from_value(sent).expect("the facts are valid");
+        let report = Facts { raft_id: from, derived, ..net.replica(other, 0) };
         let message = PeerMessage::Facts(report.into());
         net.queue.push_back((holder, Input::Peer { from, message }));
         net.run(10);

@@ -197,7 +197,7 @@ mod tests {
             facts.archived_histories = reported;
             node.receive_facts(facts);
             run_once(&mut task, &node.context).await;
-            assert_eq!(node.context.facts(0).archived_histories, Some(7));
+            assert_eq!(node.context.own_facts().archived_histories, Some(7));
         }
     }
 }

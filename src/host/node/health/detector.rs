@@ -5,7 +5,6 @@ use crate::node::NodeContext;
 use crate::os::clock;
 use surus_pure::cluster::facts::outage::{Component, Outage};
 use surus_pure::cluster::failover::health::{Conditions, Evidence, Symptom};
-use surus_pure::consensus::io::Input;
 
 /// Interval between checks on an outstanding response.
 pub(super) const STEP: Duration = Duration::from_millis(250);
@@ -75,7 +74,7 @@ impl Detector {
             let flags = (has(Component::Storage), has(Component::Server));
             (server.disk_hangs, server.postmaster_hangs) = flags;
         }
-        context.feed_consensus(Input::Local(Box::new(context.facts(0))));
+        context.send_report(0);
     }
 }
 
@@ -104,7 +103,7 @@ mod tests {
     use surus_pure::cluster::facts::Facts;
 
     fn reported(node: &FakeNode) -> (bool, bool, usize) {
-        let facts = node.context.facts(0);
+        let facts = node.context.own_facts();
         (facts.disk_hangs, facts.postmaster_hangs, facts.remarks.len())
     }
 

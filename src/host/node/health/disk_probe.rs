@@ -146,7 +146,7 @@ mod tests {
         let is_logged =
             || warned().contains("could not write to the disk") && warned().contains(DISK_PROBE);
         assert!(within(Duration::from_secs(30), is_logged).await, "{}", warned());
-        assert!(!node.context.facts(0).disk_hangs);
+        assert!(!node.context.own_facts().disk_hangs);
     }
 
     /// Otherwise, with full disks, each member would be chosen in turn once per second. PostgreSQL
@@ -165,7 +165,7 @@ mod tests {
         };
         runs(true);
         actix::spawn(repeat::<DiskProbe>(node.context.clone()));
-        let is_reported = || node.context.facts(0).disk_hangs;
+        let is_reported = || node.context.own_facts().disk_hangs;
         assert!(
             within(Duration::from_secs(30), is_reported).await,
             "the standby is still eligible to lead"

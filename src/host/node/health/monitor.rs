@@ -27,7 +27,6 @@ use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::failover::health;
 use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
-use surus_pure::consensus::io::Input;
 use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::wal::DEFAULT_SEGMENT_BYTES;
@@ -120,8 +119,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
         second_primary::record_writes(context).await;
     }
     for round in rounds {
-        let facts = context.facts(*round);
-        context.feed_consensus(Input::Local(Box::new(facts)));
+        context.send_report(*round);
     }
     if fingerprint(context) != before {
         context.wake.cycle.notify_one();

@@ -55,7 +55,7 @@ mod tests {
         let receive_reports = || {
             let sql = Some(SqlFacts::default());
             node.receive_facts(Facts { raft_id: 2, name: "n2".into(), sql, ..Facts::default() });
-            let facts = node.context.facts(0);
+            let facts = node.context.own_facts();
             node.update_view(|view| view.facts.entry(1).or_default().facts = facts.into());
         };
         receive_reports();

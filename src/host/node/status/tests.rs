@@ -22,7 +22,7 @@ async fn leader_reports_paused_once_guard_has_no_deadline() {
     let paused = |holder, deadline| {
         node.lease(holder);
         node.update_view(|view| view.lease.deadline = deadline);
-        node.context.facts(0).paused
+        node.context.own_facts().paused
     };
     assert!(!paused(2, None) && !paused(1, Some(NEVER)), "the cluster is not paused");
     node.update_view(|view| view.cluster.pause = Some(Pause::default()));
@@ -50,11 +50,11 @@ async fn lost_quorum_is_reported_only_after_having_quorum() {
 async fn facts_report_hangs_and_pending_stop() {
     let node = FakeNode::new("");
     let reported = || {
-        let facts = node.context.facts(0);
+        let facts = node.context.own_facts();
         (facts.disk_hangs, facts.postmaster_hangs, facts.leaving)
     };
     assert_eq!(reported(), (false, false, false));
-    assert_eq!([0, 0].map(|round| node.context.facts(round).serial), [2, 3]);
+    assert_eq!([0, 0].map(|round| node.context.observe(round).serial), [2, 3]);
     node.context.seen.borrow_mut().server.disk_hangs = true;
     assert_eq!(reported(), (true, false, false));
     node.context.seen.borrow_mut().server.postmaster_hangs = true;
@@ -69,7 +69,7 @@ async fn facts_report_hangs_and_pending_stop() {
 async fn facts_report_slowest_raft_log_write() {
     let node = FakeNode::new("");
     node.update_view(|view| view.raft.fsync_max_us = 41_001);
-    assert_eq!(node.context.facts(0).log_write_us_max, 41_001);
+    assert_eq!(node.context.own_facts().log_write_us_max, 41_001);
 }
 
 /// With quorum commit, a standby counts toward the election of the next leader only after it has
@@ -79,7 +79,7 @@ async fn facts_report_detachment_from_leader() {
     let node = FakeNode::new("");
     let knowledge = Node { detached_at: 30, ..Node::default() };
     node.context.flows.borrow_mut().update(&Machine::start(knowledge).0);
-    assert_eq!(node.context.facts(0).detached_at, 30);
+    assert_eq!(node.context.own_facts().detached_at, 30);
 }
 
 /// Otherwise the node would be preferred over members that are able to lead (P7).
@@ -88,7 +88,7 @@ async fn facts_report_failed_promotion() {
     let node = FakeNode::new("");
     let knowledge = Node { failed_timeline: 4, ..Node::default() };
     node.context.flows.borrow_mut().update(&Machine::start(knowledge).0);
-    assert_eq!(node.context.facts(0).failed_timeline, 4);
+    assert_eq!(node.context.own_facts().failed_timeline, 4);
 }
 
 /// Otherwise the node would be elected and then refuse the promotion.
@@ -96,7 +96,7 @@ async fn facts_report_failed_promotion() {
 async fn facts_report_missing_required_watchdog() {
     let reported = |mode: &str| {
         let node = FakeNode::new(&format!("watchdog: {{mode: {mode}, device: DIR/absent}}\n"));
-        node.context.facts(0).watchdog_failed
+        node.context.own_facts().watchdog_failed
     };
     assert!(reported("required") && !reported("automatic"));
 }
@@ -130,7 +130,7 @@ async fn state_of_stopped_server_reflects_reason() {
 #[actix::test]
 async fn facts_report_bootstrap_configuration() {
     let first = |dcs: &str| {
-        let facts = FakeNode::new(&format!("bootstrap: {{dcs: {{{dcs}}}}}\n")).context.facts(0);
+        let facts = FakeNode::new(&format!("bootstrap: {{dcs: {{{dcs}}}}}\n")).context.own_facts();
         (facts.bootstrap_ttl_ms, facts.begins_as_standby)
     };
     assert_eq!(first("ttl: 40"), (Some(40_000), false));
@@ -182,7 +182,7 @@ async fn facts_report_rest_certificate_fingerprint() {
     let config = node.context.config();
     std::fs::create_dir_all(&config.raft.data_dir).expect("the directory is created");
     node.context.rest.reconfigure_tls(&config).expect("a certificate is generated");
-    let reported = node.context.facts(0).certificate;
+    let reported = node.context.own_facts().certificate;
     assert!(reported.as_ref().is_some_and(|digits| digits.len() == 64), "{reported:?}");
     node.context.publish();
     let end =
@@ -210,6 +210,25 @@ fn error_is_kept_while_a_later_attempt_makes_progress() {
 /// The health checks for load balancers read the tag from the facts.
 #[actix::test]
 async fn facts_report_noloadbalance_tag() {
-    let reported = |more: &str| FakeNode::new(more).context.facts(0).tags.noloadbalance();
+    let reported = |more: &str| FakeNode::new(more).context.own_facts().tags.noloadbalance();
     assert!(reported("tags: {noloadbalance: true}\n") && !reported(""));
+}
+
+/// The simulator decides with all derived facts, so it cannot reveal one that the daemon omits.
+#[actix::test]
+async fn own_facts_include_everything_that_the_consensus_derives() {
+    let node = FakeNode::new("");
+    let sent = serde_json::json!({
+        "last_leader": {"epoch": 3, "on": 2, "at": 9},
+        "lacks_quorum": true,
+        "awaits_leader": true,
+        "unreserved_timeline": 5,
+        "promotion_hold": {"config_version": 4, "is_held": true},
+    });
+    let derived = serde_json::from_value(sent.clone()).expect("the facts are valid");
+    let published = Facts { raft_id: 1, derived, ..Facts::default() };
+    node.receive_facts(published.clone());
+    let own = node.context.own_facts();
+    assert_eq!(own.derived, published.derived);
+    assert_eq!(serde_json::json!(own)["promotion_hold"], sent["promotion_hold"]);
 }

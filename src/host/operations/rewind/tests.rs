@@ -120,7 +120,7 @@ async fn blocked_upstream_is_reported_during_pause() {
     let notices = async |pause: Option<Pause>| {
         node.update_view(|view| view.cluster.pause = pause);
         assert_eq!(compared(&node).await, Ok(true));
-        node.context.facts(0).remarks
+        node.context.own_facts().remarks
     };
     let waits = notices(Some(Pause::default())).await;
     assert!(waits[0].starts_with("cannot follow n2 until the cluster is resumed: "), "{waits:?}");

@@ -118,7 +118,7 @@ impl SqlFacts {
     /// Copies `waits_since` and `waits_for` from the previous facts, provided that they are from
     /// the same server run with the same setting. PostgreSQL does not report these values, so the
     /// consensus layer maintains them.
-    pub fn carry_over_waits(&mut self, previous: &SqlFacts) {
+    pub(super) fn carry_over_waits(&mut self, previous: &SqlFacts) {
         let names = previous.synchronous_standby_names == self.synchronous_standby_names;
         if names
             && previous.postmaster_start_time == self.postmaster_start_time

@@ -129,7 +129,7 @@ pub fn may_lead<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a Fac
 
 /// Returns false if the member reports something that would prevent its promotion in a failover.
 pub(crate) fn is_promotable(facts: &Facts) -> bool {
-    let is_available = !facts.lacks_quorum && facts.phase != Phase::Rebuilding;
+    let is_available = !facts.derived.lacks_quorum && facts.phase != Phase::Rebuilding;
     is_available && !facts.nofailover() && check_host(facts).is_ok()
 }
 

@@ -129,7 +129,7 @@ impl Evidence<'_> {
 
     /// Returns the positions that the members remember from the reports under this lease.
     fn reported(&self) -> impl Iterator<Item = Written> {
-        let known = self.reports.iter().map(|it| it.last_leader.binding(self.cluster));
+        let known = self.reports.iter().map(|it| it.derived.last_leader.binding(self.cluster));
         known.filter(|last| last.epoch == self.cluster.epoch && last.on > 0).map(|last| Written {
             timeline: last.on,
             lsn: last.at,

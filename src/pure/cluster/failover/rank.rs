@@ -107,7 +107,7 @@ fn evaluate(
     let was_primary = false;
     Ok(Score {
         wanted,
-        writes_log: !candidate.fresh.is_some_and(|facts| facts.raft_log_hangs),
+        writes_log: !candidate.fresh.is_some_and(|facts| facts.derived.raft_log_hangs),
         failed,
         planned,
         timeline,

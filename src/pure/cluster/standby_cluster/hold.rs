@@ -39,21 +39,24 @@ impl Tracker {
 
     /// Learns from the report of any member, including this one.
     pub(crate) fn observe(&mut self, cluster: &ClusterState, facts: &Facts) {
-        if let Some(record) = facts.promotion_hold {
+        if let Some(record) = facts.derived.promotion_hold {
             self.merge(record);
         }
+        self.observe_poll(cluster, facts);
+    }
+
+    fn observe_poll(&mut self, cluster: &ClusterState, facts: &Facts) {
         if has_found_primary(cluster, facts) && has_plain_request(cluster) {
             self.hold(cluster.config_version);
         }
     }
 
-    /// Adds the record to this member's report, which may itself cause a hold.
-    pub(crate) fn annotate(&mut self, cluster: &ClusterState, own: &mut Facts) {
-        self.observe(cluster, own);
+    /// Returns the record for this member's next report, which may itself cause a hold.
+    pub(crate) fn report(&mut self, cluster: &ClusterState, own: &Facts) -> Option<HoldRecord> {
+        self.observe_poll(cluster, own);
         // A daemon's first report can precede the replay of its log.
-        if self.newest.is_held || self.is_reported && cluster.standby.is_some() {
-            own.promotion_hold = Some(self.newest);
-        }
+        let is_sent = self.newest.is_held || self.is_reported && cluster.standby.is_some();
+        is_sent.then_some(self.newest)
     }
 }
 
@@ -67,7 +70,7 @@ fn has_plain_request(cluster: &ClusterState) -> bool {
 /// Returns the version of the configuration at which the member with this `report` knows the
 /// pending promotion to be held. Only another request can then promote the cluster.
 pub fn held_version(cluster: &ClusterState, report: Option<&Facts>) -> Option<u64> {
-    let record = report?.promotion_hold?;
+    let record = report?.derived.promotion_hold?;
     (record.is_held && has_plain_request(cluster)).then_some(record.config_version)
 }
 

@@ -1,7 +1,7 @@
 //! Keeps two sites from both accepting writes: the check before a demotion, and `peer_cluster`.
 //!
 //! `peer_cluster` names the other site while this cluster is a primary cluster. The leader polls
-//! it, and so does every member that reports [`Facts::awaits_leader`]. They publish the
+//! it, and so does every member that reports `awaits_leader`. They publish the
 //! result as [`Facts::remote`].
 use super::activity::UnlistedPrimary;
 use super::remote::RemoteRelation;
@@ -121,7 +121,7 @@ impl PeerState {
         (self.awaits_leader, self.is_found_by_others) = (true, false);
         for facts in reports {
             if facts.raft_id == own {
-                self.awaits_leader = facts.awaits_leader;
+                self.awaits_leader = facts.derived.awaits_leader;
             } else {
                 self.is_found_by_others |= cluster.is_superseded_for(facts);
             }
@@ -251,7 +251,7 @@ mod tests {
         let (cluster, mut state) = (cluster(), PeerState::default());
         state.observe(&cluster, 1, [&own, &other].into_iter());
         assert_eq!(state.to_ask_first(&cluster), None, "an ordinary failover");
-        own.awaits_leader = true;
+        own.derived.awaits_leader = true;
         state.observe(&cluster, 1, [&own, &other].into_iter());
         assert!(state.to_ask_first(&cluster).is_some() && state.is_found_writable(&cluster));
         state.observe(&cluster, 1, [&own].into_iter());

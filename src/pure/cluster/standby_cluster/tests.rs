@@ -114,7 +114,7 @@ fn leader(cluster: &ClusterState, accepts_writes: Option<bool>) -> Facts {
 
 /// Returns the report that a member with this `tracker` sends after a poll.
 fn reported(tracker: &mut hold::Tracker, cluster: &ClusterState, mut report: Facts) -> Facts {
-    tracker.annotate(cluster, &mut report);
+    report.derived.promotion_hold = tracker.report(cluster, &report);
     report
 }
 

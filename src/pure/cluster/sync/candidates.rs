@@ -136,6 +136,7 @@ fn has_an_upstream(facts: &Facts, streaming: &[(&Facts, &Walsender)], members: &
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cluster::facts::Derived;
     use crate::postgres::wal::timeline_history::Switch;
 
     fn member(name: &str) -> Facts {
@@ -311,7 +312,7 @@ mod tests {
             Facts { disk_hangs: true, ..member("b") },
             Facts { postmaster_hangs: true, ..member("b") },
             Facts { pre_promote_failed: Some(String::new()), ..member("b") },
-            Facts { lacks_quorum: true, ..member("b") },
+            Facts { derived: Derived { lacks_quorum: true, ..Derived::default() }, ..member("b") },
         ] {
             let found = able("a", &Dynamic::default(), &sql, &[&b, &member("c")]);
             assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())], "{b:?}");

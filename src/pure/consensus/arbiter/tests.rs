@@ -21,7 +21,9 @@ fn next(
     let (example, mut out) = (Example::of(cluster), Outbox::default());
     let ctx = example.at(9_000);
     let (mut evidence, mut gossip) = (Evidence::default(), Gossip::new(1));
-    evidence.seen.observe(&ctx, &Facts { raft_id: 2, last_leader, ..Facts::default() });
+    evidence
+        .seen
+        .observe(&ctx, &Facts { raft_id: 2, derived: last_leader.into(), ..Facts::default() });
     let command = arbiter.arbitrate(&ctx, (&mut evidence, &mut gossip), &mut out);
     let outputs = out.take().persist(|_| Ok::<(), ()>(()));
     (command, outputs.is_ok_and(|outputs| !outputs.is_empty()))

@@ -314,7 +314,10 @@ mod tests {
         let left = Some(Switch { timeline: 1, at: Lsn(500) });
         let last_leader = LastLeader { epoch, on: 2, at: Lsn(600), left };
         let mut seen = LeaderSeen::default();
-        seen.observe(&example.at(1), &Facts { raft_id: 1, last_leader, ..Facts::default() });
+        seen.observe(
+            &example.at(1),
+            &Facts { raft_id: 1, derived: last_leader.into(), ..Facts::default() },
+        );
         let facts = [(1, 500), (2, 900)].map(|(id, at)| {
             let mut facts = standby(id);
             facts.sql.iter_mut().for_each(|sql| sql.receive_lsn = Lsn(at));

@@ -165,8 +165,8 @@ impl LeaderSeen {
     /// fails.
     pub fn observe(&mut self, ctx: &Context, facts: &Facts) {
         if ctx.cluster.members.contains_key(&facts.raft_id) {
-            self.learn(facts.last_leader);
-            let passed_on = facts.unreserved_timeline;
+            self.learn(facts.derived.last_leader);
+            let passed_on = facts.derived.unreserved_timeline;
             self.timeline = self.timeline.max(passed_on.unwrap_or(0));
             self.learn_handover(ctx.cluster, facts);
         }
@@ -247,7 +247,7 @@ impl LeaderSeen {
 
     /// Adopts a reported handover, whose token may be in a part of the log that was compacted.
     fn learn_handover(&mut self, cluster: &ClusterState, facts: &Facts) {
-        let Some(point) = facts.handover else { return };
+        let Some(point) = facts.derived.handover else { return };
         if self.handover != Some(point) && point.applies_to(cluster, &cluster.timelines) {
             self.handover = Some(point);
         }
@@ -416,7 +416,7 @@ mod tests {
         example.cluster.timelines.record(4, &[Switch { timeline: 3, at: Lsn(620) }]);
         let (mut own, mut report) =
             (LeaderSeen::default(), Facts { raft_id: 2, ..Facts::default() });
-        report.handover = Some(HandoverPoint { binds_from: 4, timeline: 3, lsn: Lsn(500) });
+        report.derived.handover = Some(HandoverPoint { binds_from: 4, timeline: 3, lsn: Lsn(500) });
         own.observe(&example.at(1), &report);
         let lacks = |cluster: &ClusterState| {
             [(3, 499), (4, 499), (3, 500), (4, 700)].map(|(timeline, lsn)| {

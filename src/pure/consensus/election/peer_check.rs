@@ -45,22 +45,20 @@ impl Continuity {
         }
     }
 
-    /// Sets `awaits_leader` in this member's next report. This does not depend on `peer_cluster`,
-    /// because a daemon's first report can precede the replay of the entry that sets it.
-    pub(crate) fn annotate(
+    /// Returns `awaits_leader` for this member's next report. The result does not depend on
+    /// `peer_cluster`, because a daemon's first report can precede the replay of that setting.
+    pub(crate) fn report(
         &mut self,
         ctx: &Context,
         gossip: &Gossip,
         voters: &[RaftId],
-        own: &mut Facts,
-    ) {
+        own: &Facts,
+    ) -> bool {
         if *self == Continuity::Unbroken && has_majority_returned(ctx, gossip, voters) {
             *self = Continuity::Interrupted;
         }
         self.observe(own);
-        if *self == Continuity::Interrupted {
-            own.awaits_leader = true;
-        }
+        *self == Continuity::Interrupted
     }
 }
 
@@ -69,7 +67,7 @@ fn serves(facts: &Facts) -> bool {
 }
 
 fn awaits_leader(facts: &Facts) -> bool {
-    facts.awaits_leader
+    facts.derived.awaits_leader
 }
 
 /// Returns true if the site has no leader in service, and has a majority only with voters that were
@@ -91,7 +89,7 @@ pub(super) fn refuses(cluster: &ClusterState, winner: Option<&Facts>, reports: &
     if winner.is_writable() || is_named && is_refusal_recorded(cluster) {
         return false;
     }
-    // A member of an earlier version does not report `awaits_leader`.
+    // The winner's own poll counts even if the winner does not report `awaits_leader`.
     is_found && awaits_leader(winner) || cluster.is_superseded_for(winner)
 }
 
@@ -156,7 +154,7 @@ mod tests {
 
     fn returned(raft_id: RaftId) -> Facts {
         let mut facts = replica(raft_id);
-        facts.awaits_leader = true;
+        facts.derived.awaits_leader = true;
         facts
     }
 
@@ -174,9 +172,7 @@ mod tests {
             gossip.on_handshake(&ctx, &mut out, Greeting { id, addr, ..Greeting::default() });
             gossip.receive(&ctx, &mut out, facts.clone().into());
         }
-        let mut own = replica(1);
-        continuity.annotate(&ctx, &gossip, &[1, 2, 3], &mut own);
-        awaits_leader(&own)
+        continuity.report(&ctx, &gossip, &[1, 2, 3], &replica(1))
     }
 
     #[test]

@@ -1,7 +1,8 @@
-//! Tests what a restarted daemon reports of its saved WAL positions.
+//! Tests what the consensus adds to a daemon's report, such as the saved WAL positions.
 use raft::eraftpb::HardState;
 
 use super::*;
+use crate::cluster::facts::promotion_hold::HoldRecord;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use crate::cluster::state::{ClusterState, Lease, Purpose};
@@ -49,7 +50,7 @@ fn restarted(cluster_id: &str) -> Consensus {
 fn report(core: &mut Consensus, sql: Option<SqlFacts>) -> (bool, Option<HandoverPoint>) {
     core.local(Facts { name: "n1".into(), sql, ..Facts::default() });
     let sent = &core.received_facts()[&1].facts;
-    (sent.saved_position.is_some(), sent.handover)
+    (sent.derived.saved_position.is_some(), sent.derived.handover)
 }
 
 /// Promises P2 and P11.
@@ -65,4 +66,34 @@ fn saved_position_is_reported_until_primary_writes() {
 #[test]
 fn file_from_before_recovery_is_ignored() {
     assert_eq!(report(&mut restarted("c+1.1"), None), (false, None));
+}
+
+fn publish(core: &mut Consensus, observed: &Facts) -> Facts {
+    core.local(observed.clone());
+    Facts::clone(&core.received_facts()[&1].facts)
+}
+
+/// A fact that the consensus sets outside `Derived` would be missing from the daemon's decisions.
+#[test]
+fn completed_observations_equal_the_published_report() {
+    let sql = Some(SqlFacts { flush_lsn: Lsn(950), ..SqlFacts::default() });
+    for sql in [None, sql] {
+        let observed = Facts { raft_id: 1, name: "n1".into(), sql, ..Facts::default() };
+        let published = publish(&mut restarted("c"), &observed);
+        assert_ne!(published, observed);
+        assert_eq!(observed.completed_from(Some(&published)), published);
+    }
+}
+
+#[test]
+fn derived_facts_from_a_driver_are_ignored() {
+    let derived = Derived {
+        raft_log_hangs: true,
+        unreserved_timeline: Some(9),
+        promotion_hold: Some(HoldRecord { config_version: 9, is_held: true }),
+        ..Derived::default()
+    };
+    let observed = Facts { name: "n1".into(), ..Facts::default() };
+    let expected = publish(&mut restarted("c"), &observed);
+    assert_eq!(publish(&mut restarted("c"), &Facts { derived, ..observed }), expected);
 }

@@ -80,7 +80,7 @@ pub(crate) fn name_owner<'a>(
 /// Returns true if a member with this report runs at its recorded addresses. The addresses of a
 /// member that is down or is moving may have been reassigned.
 pub(super) fn uses_recorded_addresses(report: Option<&Facts>) -> bool {
-    report.is_some_and(|facts| !facts.has_outdated_record)
+    report.is_some_and(|facts| !facts.derived.has_outdated_record)
 }
 
 /// Checks that no new address of the node `id` belongs to a member for which `is_in_use` is true.

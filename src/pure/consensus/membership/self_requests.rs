@@ -1,7 +1,6 @@
 //! This node's requests to give up its vote or update its member record, repeated until satisfied.
 use super::description::{Review, Verdict};
 use crate::cluster::Millis;
-use crate::cluster::facts::Facts;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
 use crate::cluster::state::command::{Command, Outcome};
@@ -117,11 +116,9 @@ impl Requests {
         Some(format!("the cluster keeps this member's previous addresses and tags: {why}"))
     }
 
-    /// Adds the state of this node's record to its report.
-    pub fn annotate(&self, facts: &mut Facts) {
-        let is_outdated = self.logged.is_some_and(|logged| !logged.is_up_to_date);
-        facts.has_outdated_record = is_outdated;
-        facts.remarks.extend(self.refusal());
+    /// Returns true if this node's configuration differs from its record in the replicated state.
+    pub fn has_outdated_record(&self) -> bool {
+        self.logged.is_some_and(|logged| !logged.is_up_to_date)
     }
 
     /// Records that no member will be downgraded to a version without key support.

@@ -36,7 +36,7 @@ pub(crate) fn is_proven_by(group: &Group, message: &Message) -> bool {
 /// Returns true if a member reports a lease that the only voter has not granted. That report
 /// arrives with the connection, before any Raft message.
 pub(crate) fn is_reported(group: &Group, cluster: &ClusterState, facts: &Facts) -> bool {
-    facts.last_leader.epoch > cluster.epoch
+    facts.derived.last_leader.epoch > cluster.epoch
         && cluster.members.contains_key(&facts.raft_id)
         && group.is_settled_leader()
         && decides_alone(group)

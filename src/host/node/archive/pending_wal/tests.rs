@@ -229,6 +229,6 @@ async fn last_segment_is_archived_once_or_else_retained_and_reported() {
         assert_eq!(node.dir.path().join(name).exists(), is_archived);
         assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
         let retained = (!is_archived).then(|| (name.to_owned(), 1));
-        assert_eq!(context.facts(0).unarchived_wal, retained);
+        assert_eq!(context.own_facts().unarchived_wal, retained);
     }
 }

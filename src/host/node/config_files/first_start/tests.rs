@@ -78,7 +78,7 @@ async fn manual_restore_keeps_restore_command_and_gets_new_copy_id() {
     prepare(&node, &server).await.expect("the files are prepared");
     assert_eq!(server.saved_restore_command(), Ok(Some("get".into())));
     assert_ne!(server.copy_id().await, Ok(old));
-    assert!(node.context.facts(0).remarks.concat().contains("restored backup"));
+    assert!(node.context.own_facts().remarks.concat().contains("restored backup"));
 }
 
 /// A standby would replay the transaction that the operator wants to undo.

@@ -30,7 +30,7 @@ async fn scheduled_restart_is_dropped_when_obsolete() {
     assert_eq!(node.context.seen.borrow().restart_timeout_ms, Some(7_000));
     assert!(!restarts(10, "now", true), "the cluster is paused");
     assert!(!restarts(10, "before", false), "PostgreSQL was restarted in the meantime");
-    let notices = || node.context.facts(0).remarks;
+    let notices = || node.context.own_facts().remarks;
     assert!(
         notices()[0].ends_with("became due while the cluster was paused, and was dropped"),
         "{:?}",

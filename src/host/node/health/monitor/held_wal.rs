@@ -187,7 +187,7 @@ mod tests {
         node.holds_crashed_primary();
         let search = async || {
             let is_ok = WalEndSearch::default().run(&node.context).await.is_ok();
-            (is_ok, node.context.facts(0).wal_end)
+            (is_ok, node.context.own_facts().wal_end)
         };
         node.install("pg_waldump", "exit 1");
         assert_eq!(search().await, (false, None));

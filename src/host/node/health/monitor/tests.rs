@@ -116,7 +116,7 @@ async fn latest_started_poll_determines_server_state() {
     let refused = Refusal::Denied(Problem::new("no").with_sqlstate("28P01"));
     record_poll(&node.context, begin(), Err((Some(refused.clone()), Some(true))));
     assert_eq!(known(), (Role::Replica, false, true));
-    assert_eq!(node.context.facts(0).sqlstate.as_deref(), Some("28P01"));
+    assert_eq!(node.context.own_facts().sqlstate.as_deref(), Some("28P01"));
     record_poll(&node.context, begin(), Err((Some(refused), Some(false))));
     assert_eq!(known(), (Role::Primary, false, true));
     node.context.seen.borrow_mut().server.postmaster_alive = false;

@@ -4,7 +4,6 @@ use super::*;
 use crate::node::standby_cluster::remote_choice::narrowed;
 use crate::node::testing::FakeNode;
 use surus_pure::cluster::facts::Facts;
-use surus_pure::cluster::facts::promotion_hold::HoldRecord;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::Standby;
 use surus_pure::config::Dynamic;
@@ -68,7 +67,8 @@ async fn held_promotion_is_not_expected_after_the_loss_of_the_other_site() {
     let lost = RemoteFacts { address: section.address(), ..RemoteFacts::default() };
     assert!(permits_promotion(&node.context, &section, &lost, None));
 
-    let promotion_hold = Some(HoldRecord { config_version: 0, is_held: true });
-    node.receive_facts(Facts { raft_id: 1, promotion_hold, ..Facts::default() });
+    let held = json!({"promotion_hold": {"config_version": 0, "is_held": true}});
+    let derived = serde_json::from_value(held).expect("the facts are valid");
+    node.receive_facts(Facts { raft_id: 1, derived, ..Facts::default() });
     assert!(!permits_promotion(&node.context, &section, &lost, None));
 }

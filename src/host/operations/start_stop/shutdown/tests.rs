@@ -43,7 +43,7 @@ async fn second_stop_signal_escalates_and_is_reported() {
     };
     let (stopped, ()) = tokio::join!(stop(&node.context, StopMode::Fast), operator);
     assert_eq!(stopped, Ok(Report::Done));
-    let facts = node.context.facts(0);
+    let facts = node.context.own_facts();
     let reason = facts.unclean_stop.as_deref();
     assert_eq!(reason, Some("the daemon received a second stop signal"));
 }
@@ -80,7 +80,7 @@ async fn stopped_primary_is_reported_as_demoted() {
     node.context.seen.borrow_mut().shown.role = Role::Primary;
     node.context.seen.borrow_mut().shown.rest = PgState::Crashed;
     stop(&node.context, StopMode::Fast).await.expect("no server is running");
-    let reported = node.context.facts(0);
+    let reported = node.context.own_facts();
     assert_eq!(
         (reported.role, reported.state, reported.sql),
         (Role::Demoted, PgState::Stopped, None)

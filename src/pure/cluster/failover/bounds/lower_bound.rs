@@ -42,7 +42,7 @@ impl Sources<'_> {
         let members =
             self.reports.iter().filter(|it| self.cluster.members.contains_key(&it.raft_id));
         members
-            .filter_map(|facts| facts.saved_position.as_ref())
+            .filter_map(|facts| facts.derived.saved_position.as_ref())
             .filter(|saved| saved.applies_to(self.cluster, current))
             .map(|saved| self.end_of_primary(saved).map_or(saved.end(), |end| end.min(saved.end())))
             .filter(|(timeline, _)| *timeline >= current)

@@ -59,7 +59,7 @@ impl Saver {
         let position = observed.position_to_save(self.saved.position.as_ref());
         let handover = observed
             .members()
-            .filter_map(|facts| facts.handover)
+            .filter_map(|facts| facts.derived.handover)
             .find(|point| point.applies_to(observed.cluster, &observed.cluster.timelines));
         let has_new_handover = handover.is_some() && handover != self.saved.handover;
         let holds = observed.members().map(|it| hold::held_version(observed.cluster, Some(it)));
@@ -138,7 +138,7 @@ impl<'a> Observed<'a> {
     fn last_leader(&self) -> LastLeader {
         let holder = self.cluster.leader().and_then(|name| self.report_of(name));
         let reported = holder.map(|facts| facts.as_leader(self.cluster.epoch));
-        let known = self.members().map(|facts| facts.last_leader).chain(reported);
+        let known = self.members().map(|facts| facts.derived.last_leader).chain(reported);
         let last = known.filter(|it| it.on > 0).max_by_key(|it| (it.epoch, it.on, it.at));
         last.unwrap_or_default()
     }

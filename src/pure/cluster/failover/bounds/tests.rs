@@ -53,7 +53,7 @@ fn position(lsn: u64) -> SavedPosition {
 /// Returns the report of a restarted witness that has saved `lsn`.
 fn witness(lsn: u64) -> Facts {
     let mut facts = report(4, None);
-    facts.saved_position = Some(position(lsn));
+    facts.derived.saved_position = Some(position(lsn));
     facts
 }
 
@@ -188,7 +188,7 @@ fn only_running_primary_lowers_position_in_file() {
         })
     };
     let last_leader = LastLeader { epoch: 4, on: 3, at: Lsn(300), left: None };
-    let was_cut_off = [Facts { last_leader, ..standby(2, 3, 300) }];
+    let was_cut_off = [Facts { derived: last_leader.into(), ..standby(2, 3, 300) }];
     assert_eq!(save(&mut file("c"), 0, &was_cut_off), None);
     assert_eq!(save(&mut file("before a recovery"), 0, &was_cut_off), Some(300));
     assert_eq!(save(&mut file("c"), 0, &[primary(300)]), Some(300));
@@ -199,7 +199,7 @@ fn handover_is_saved_once() {
     let cluster = &ClusterState { binds_from: 3, ..cluster() };
     let point = HandoverPoint { binds_from: 3, timeline: 2, lsn: Lsn(40) };
     let mut own = report(4, None);
-    own.handover = Some(point);
+    own.derived.handover = Some(point);
     let (dynamic, reports) = (&cluster.dynamic(), vec![&own]);
     let observed = Observed { cluster_id: "c", cluster, dynamic, reports };
     let mut saver = Saver::default();

@@ -60,7 +60,7 @@ fn wal_of_another_history_does_not_prevent_start() {
 fn remembered_position_prevents_start_unless_data_is_only_copy() {
     let witness = |epoch| {
         let last_leader = LastLeader { epoch, on: 3, at: Lsn(900), left: None };
-        Facts { raft_id: 3, last_leader, ..Facts::default() }
+        Facts { raft_id: 3, derived: last_leader.into(), ..Facts::default() }
     };
     let mut cluster = cluster();
     assert!(!may_start(&cluster, &witness(4), (3, 500)));
@@ -73,7 +73,7 @@ fn remembered_position_prevents_start_unless_data_is_only_copy() {
 fn data_from_before_promotion_is_not_promoted_again() {
     let has_led = |cluster: &ClusterState, epoch| {
         let last_leader = LastLeader { epoch, on: 3, at: Lsn(900), left: None };
-        let report = Facts { last_leader, ..Facts::default() };
+        let report = Facts { derived: last_leader.into(), ..Facts::default() };
         Evidence { own: 1, cluster, reports: vec![&report], disconnected: Vec::new() }
             .has_led(3, (2, Lsn(400)))
     };

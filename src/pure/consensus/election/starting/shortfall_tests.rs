@@ -239,7 +239,10 @@ fn position_of_earlier_leader_does_not_bound_the_loss() {
         let switch = Switch { timeline: 2, at: Lsn(400) };
         case.example.cluster.timelines.record(3, &[switch]);
         let last_leader = LastLeader { epoch, on, at: Lsn(400), left: None };
-        case.seen.observe(&case.example.at(0), &Facts { last_leader, ..case.n2.clone() });
+        case.seen.observe(
+            &case.example.at(0),
+            &Facts { derived: last_leader.into(), ..case.n2.clone() },
+        );
         expired(case, None).wait_s()
     };
     assert_eq!(wait_s(3, 2), Some(300));

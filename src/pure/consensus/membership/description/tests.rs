@@ -35,7 +35,7 @@ fn name_of_another_member_is_refused_even_while_it_is_down() {
 #[test]
 fn address_is_refused_only_while_another_member_uses_it() {
     let (running, mut moving) = (Facts::default(), Facts::default());
-    moving.has_outdated_record = true;
+    moving.derived.has_outdated_record = true;
     let changes = [
         ("raft.self_addr", Member { raft_addr: "H2:2380".into(), ..member(1) }),
         ("restapi.connect", Member { api_url: "https://h2:8008/patroni".into(), ..member(1) }),
