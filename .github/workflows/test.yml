@@ -70,6 +70,7 @@ jobs:
           - upgrade-0.7.0
           - upgrade-0.8.0
           - upgrade-0.9.0
+          - upgrade-0.10.0
           - patroni
           - package
           - backup

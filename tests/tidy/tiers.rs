@@ -89,7 +89,7 @@ fn gate_adds_failed_and_affected_parts_and_status_shows_their_commits() {
     let candidate = head();
     checkout.stub("scripts/install-conda", "true");
     checkout.shell(&format!("touch fix && {COMMIT}"));
-    let parts = ["sample", "pg14", "upgrade-0.9.0", "package", "helm"].map(String::from);
+    let parts = ["sample", "pg14", "upgrade-0.10.0", "package", "helm"].map(String::from);
     assert_eq!(checkout.run("gate helm"), (Some(0), parts.to_vec()));
     let row = |part: &str| checkout.shell(&format!("scripts/test status | grep '^{part} '")).1;
     assert!(row("soak").ends_with(&candidate) && row("pg14").ends_with(&head()));

@@ -381,12 +381,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn handshake_of_0_6_0_with_dynamic_address_is_accepted() {
-        let sample = std::fs::read(crate::testing::golden("0.6.0/handshake.json"));
-        let peer: HelloFrame =
-            serde_json::from_slice(&sample.expect("the file exists")).expect("a handshake");
-        assert_eq!(peer.addresses, [IpAddr::from([127, 0, 0, 1])]);
-        let own = Hello::new("service/golden", 7, "n3", "127.0.0.1:1");
-        assert_eq!(validate_hello(&own, &peer, true), Ok(()));
+    fn handshakes_of_releases_are_accepted_and_encode_to_the_same_bytes() {
+        for release in ["0.6.0", "0.10.0"] {
+            let path = crate::testing::golden(release).join("handshake.json");
+            let sample = std::fs::read_to_string(path).expect("the file exists");
+            let peer: HelloFrame = serde_json::from_str(&sample).expect("a handshake");
+            assert_eq!(peer.addresses, [IpAddr::from([127, 0, 0, 1])]);
+            let own = Hello::new("service/golden", 7, "n3", "127.0.0.1:1");
+            assert_eq!(validate_hello(&own, &peer, true), Ok(()));
+            assert_eq!(serde_json::to_string(&peer).expect("it encodes"), sample.trim_end());
+        }
     }
 }

@@ -2,6 +2,8 @@
 pub mod decommission;
 pub mod durable;
 pub(crate) mod first_failures;
+#[cfg(test)]
+mod golden_tests;
 pub mod journal;
 pub mod load;
 pub mod offline_dump;

@@ -58,8 +58,13 @@ fn overlong_path_is_rejected() {
 #[test]
 fn pages_of_earlier_releases_are_read() {
     let (earlier, later) = ("/tmp/golden/c/node1/pg/data", "/tmp/golden/n1/data");
-    let samples = [("0.2.0", earlier), ("0.4.0", earlier), ("0.6.0", later), ("0.7.0", later)];
-    for (version, data_dir) in samples {
+    for (version, data_dir, is_current) in [
+        ("0.2.0", earlier, false),
+        ("0.4.0", earlier, false),
+        ("0.6.0", later, false),
+        ("0.7.0", later, true),
+        ("0.10.0", later, true),
+    ] {
         let release = crate::testing::golden(version);
         let sample = std::fs::read(release.join("guard.page")).expect("the file exists");
         let fd = memfd_create(c"surus-guard", MemfdFlags::CLOEXEC).expect("a memfd");
@@ -67,7 +72,7 @@ fn pages_of_earlier_releases_are_read() {
         let page = Memory::open_any(&fd).expect("a known layout");
         assert_eq!(page.path(), data_dir.as_bytes());
         assert!(page.grant().is_of(page.epoch.load(SeqCst)));
-        assert_eq!(page.is_current(), version == "0.7.0", "a guard of another layout is replaced");
+        assert_eq!(page.is_current(), is_current, "a guard of another layout is replaced");
         assert_eq!(page.server().0, page.postmaster_pid.load(SeqCst));
         let pid_file = std::fs::read_to_string(release.join("markers/guard.pid")).expect("read");
         let lines: Vec<&str> = pid_file.lines().collect();

@@ -198,6 +198,7 @@ async fn older_peer_receives_full_reports() {
 fn streams_of_releases_are_decoded_and_accepted() {
     assert_eq!(count_deltas("0.4.0", 676_359_873_732_956_406, 9_113_300_211_223_842_194), 24);
     assert_eq!(count_deltas("0.6.0", 9_084_470_429_004_136_747, 3_752_155_352_834_068_649), 15);
+    assert_eq!(count_deltas("0.10.0", 2_104_010_123_618_643_973, 4_577_551_884_817_785_206), 16);
 }
 
 /// Decodes and checks the recorded stream of a release, and returns its number of report deltas.
