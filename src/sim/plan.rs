@@ -10,7 +10,6 @@ pub mod other_site;
 pub(crate) mod random;
 pub mod revert;
 pub mod scenario;
-pub mod schedule;
 pub(crate) mod sites;
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +18,10 @@ use serde_json::{Value, json};
 use super::engine::rng::Rng;
 use super::fault::Fault;
 use super::model::link::{FAIR, LinkProfile};
+use cutover::Scheduled;
+use environment::Environment;
+use long_steps::LongStep;
+use revert::Revert;
 use surus_pure::cluster::Millis;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::flow::any::Creation;
@@ -51,7 +54,8 @@ pub enum Adopts {
     RunningWithStandby,
 }
 
-/// Everything that a seed determines before a run starts.
+/// Everything that a seed or a scenario file determines before a run starts. The serialized fields
+/// are the key `cluster` of a scenario file.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Plan {
@@ -136,6 +140,18 @@ pub struct Plan {
     pub faults: Vec<(Millis, Fault)>,
     /// The real time at which all faults end, in ms.
     pub heal_at: Millis,
+    /// The operator's requests for restores and major upgrades.
+    #[serde(skip)]
+    pub cutovers: Vec<Scheduled>,
+    #[serde(skip)]
+    pub long_steps: Vec<LongStep>,
+    #[serde(skip)]
+    pub environment: Environment,
+    #[serde(skip)]
+    pub revert: Option<Revert>,
+    /// The real time in ms just after the last expectation of a story, or 0 if there is none.
+    #[serde(skip)]
+    pub expects_until: Millis,
 }
 
 /// The maximum duration of an operation when nothing is slow, in ms.
@@ -190,7 +206,26 @@ impl Plan {
             names: Vec::new(),
             faults: Vec::new(),
             heal_at: 60_000,
+            cutovers: Vec::new(),
+            long_steps: Vec::new(),
+            environment: Environment::default(),
+            revert: None,
+            expects_until: 0,
         }
+    }
+
+    /// Generates the parts that depend on the faults: the cutovers, long steps, environment and
+    /// revert. `kinds` are the values of `--faults`.
+    pub fn with_extras(mut self, kinds: &[String]) -> Plan {
+        self.cutovers = cutover::generate(&self, kinds);
+        self.long_steps = long_steps::generate(&self, kinds);
+        self.environment = environment::generate(&self);
+        self.revert = revert::generate(&self, kinds);
+        // A reverted primary can write segments again that the archive has with other contents.
+        if self.revert.is_some() {
+            self.environment.archive = None;
+        }
+        self
     }
 
     pub fn name_of(&self, node: usize) -> String {

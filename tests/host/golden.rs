@@ -482,12 +482,14 @@ fn chart_of_0_1_0_is_checked_and_drawn() {
 #[test]
 fn scenario_of_0_1_0_is_parsed() {
     let text = fs::read_to_string(sample("0.1.0", "scenario.yaml")).expect("the file exists");
-    assert!(!Scenario::parse(&text).expect("a valid scenario").plan.faults.is_empty());
+    assert!(
+        !Scenario::parse(&text, &mut Vec::new()).expect("a valid scenario").plan.faults.is_empty()
+    );
     let old = "scenario: s\ncluster: {deed_ms_max: 7, deeds_fail: 8}\nstory:\n\
                - {at_ms: 1, fault: {fail_deeds: {whom: leader, count: 1}}}\n\
                - {at_ms: 2, fault: {hang_deeds: {whom: n1, count: 2}}}\n";
     let new = old.replace("deed", "operation").replace("whom", "target");
-    let plan = |text: &str| Scenario::parse(text).expect("a valid scenario").plan;
+    let plan = |text: &str| Scenario::parse(text, &mut Vec::new()).expect("a valid scenario").plan;
     assert_eq!(plan(old), plan(&new));
 }
 

@@ -6,9 +6,8 @@ use surus_sim::engine::world::World;
 use surus_sim::fault::{Fault, Target};
 use surus_sim::inject::cutover::{request, restore, upgrade};
 use surus_sim::inject::inject;
-use surus_sim::plan::schedule::Schedule;
 use surus_sim::plan::{Plan, PlanConstraints};
-use surus_sim::runner::run::with_schedule;
+use surus_sim::runner::run::run;
 
 use super::scenarios::{run_until, step};
 
@@ -204,10 +203,9 @@ fn stories_of_random_plans_keep_every_promise() {
     let seeds = if std::env::var_os("SURUS_ALL").is_some() { 1_000 } else { 40 };
     let mut edges = BTreeSet::new();
     for seed in 0..seeds {
-        let plan = Plan::generate_with(seed, &wanted);
-        let schedule = Schedule::generate(&plan, &wanted.kinds);
-        let summary = with_schedule(plan, &schedule, false);
-        edges.extend(summary.unwrap_or_else(|failure| panic!("{schedule:?}\n{failure}")).edges);
+        let plan = Plan::generate_with(seed, &wanted).with_extras(&wanted.kinds);
+        let (cutovers, summary) = (plan.cutovers.clone(), run(plan, false));
+        edges.extend(summary.unwrap_or_else(|failure| panic!("{cutovers:?}\n{failure}")).edges);
     }
     let edges = format!("{edges:?}");
     for state in ["setting_aside", "moving_back", "releasing", "installing"] {

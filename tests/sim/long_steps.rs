@@ -1,8 +1,7 @@
 //! Runs with steps that take minutes or hours (promise P9).
 use surus_sim::plan::long_steps::{Kind, LONG_STEP_KIND, LongStep};
-use surus_sim::plan::schedule::Schedule;
 use surus_sim::plan::{Plan, PlanConstraints};
-use surus_sim::runner::run::with_schedule;
+use surus_sim::runner::run::run;
 
 /// Runs what `surus sim --faults long_step` runs, with and without `--clustered`.
 #[test]
@@ -11,10 +10,10 @@ fn random_long_steps_keep_every_promise() {
     let mut longest_ms = 0;
     for (seed, clustered) in (0..seeds).flat_map(|seed| [(seed, false), (seed, true)]) {
         let plan = Plan::generate_with(seed, &PlanConstraints { clustered, ..Default::default() });
-        let schedule = Schedule::generate(&plan, &[LONG_STEP_KIND.to_owned()]);
-        let heal_at = plan.heal_at;
-        let summary = with_schedule(plan, &schedule, false)
-            .unwrap_or_else(|failure| panic!("clustered: {clustered}, {schedule:?}\n{failure}"));
+        let plan = plan.with_extras(&[LONG_STEP_KIND.to_owned()]);
+        let (heal_at, steps) = (plan.heal_at, plan.long_steps.clone());
+        let summary = run(plan, false)
+            .unwrap_or_else(|failure| panic!("clustered: {clustered}, {steps:?}\n{failure}"));
         longest_ms = longest_ms.max(summary.simulated_ms - heal_at);
     }
     assert!(longest_ms > 200_000, "no run had a long step");
@@ -26,9 +25,8 @@ fn long_restore_and_base_backup_are_awaited() {
     let mut plan = Plan { write_ms_max: 2_000, heal_at: 20_000, ..Plan::quiet(7, 3) };
     plan.methods = vec!["pitr".into()];
     let long = |step| LongStep { at_ms: 0, step, ms: 200_000, progress_ms: None, during: None };
-    let long_steps = [Kind::Restore, Kind::BaseBackup].map(long).into();
-    let summary = with_schedule(plan, &Schedule { long_steps, ..Schedule::default() }, false)
-        .unwrap_or_else(|failure| panic!("{failure}"));
+    plan.long_steps = [Kind::Restore, Kind::BaseBackup].map(long).into();
+    let summary = run(plan, false).unwrap_or_else(|failure| panic!("{failure}"));
     assert!(summary.simulated_ms > 400_000, "{} ms", summary.simulated_ms);
 }
 

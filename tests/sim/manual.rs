@@ -55,7 +55,7 @@ fn examples_run_without_warnings() {
     }
 }
 
-/// A variant of a fault enum.
+/// A variant of `Fault`.
 struct Entry {
     name: String,
     keys: Vec<String>,
@@ -124,9 +124,9 @@ fn reference(entries: &[Entry]) -> String {
 #[test]
 fn reference_describes_every_fault() {
     let mut all = entries(&read("src/sim/fault/mod.rs"));
-    all.extend(entries(&read("src/sim/fault/added.rs")));
     all.sort_by(|a, b| a.name.cmp(&b.name));
-    let error = Scenario::parse("scenario: x\nstory: [{at_ms: 1, fault: unknown}]");
+    let error =
+        Scenario::parse("scenario: x\nstory: [{at_ms: 1, fault: unknown}]", &mut Vec::new());
     let error = error.expect_err("there is no such fault").to_string();
     let names: Vec<&str> = all.iter().map(|entry| entry.name.as_str()).collect();
     assert!(error.contains(&format!("which are {}", names.join(", "))), "{names:?}\n{error}");

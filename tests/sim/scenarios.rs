@@ -320,9 +320,10 @@ fn scenario_files_meet_their_expectations() {
             continue;
         }
         let text = std::fs::read_to_string(&path).expect("the file is readable");
-        let scenario = Scenario::parse(&text).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
+        let scenario = Scenario::parse(&text, &mut Vec::new())
+            .unwrap_or_else(|e| panic!("{}: {e}", path.display()));
         assert!(!scenario.source.is_empty(), "{} has no source", path.display());
-        if let Err(failure) = scenario.run(false) {
+        if let Err(failure) = scenario.run(false, &mut Vec::new()) {
             failed.push(format!("{}: {failure}", path.display()));
         }
     }

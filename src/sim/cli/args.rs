@@ -8,12 +8,11 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
 use crate::fault::RENAMED;
-use crate::fault::random::{ADDED_KINDS, BASIC_KINDS, ROLLOUT_KINDS};
+use crate::fault::random::{BASIC_KINDS, FURTHER_KINDS, ROLLOUT_KINDS};
 use crate::plan::Plan;
 use crate::plan::cutover::CUTOVER_KINDS;
 use crate::plan::long_steps::LONG_STEP_KIND;
 use crate::plan::revert::REVERT_KIND;
-use crate::plan::schedule::Schedule;
 use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
 
@@ -93,7 +92,7 @@ pub fn duration(text: &str) -> Result<Duration, Problem> {
 fn kinds() -> impl TypedValueParser<Value = String> {
     let current = BASIC_KINDS
         .iter()
-        .chain(&ADDED_KINDS)
+        .chain(&FURTHER_KINDS)
         .chain(&SITE_KINDS)
         .chain(&ROLLOUT_KINDS)
         .chain(&CUTOVER_KINDS)
@@ -112,11 +111,12 @@ impl SimArgs {
         self.faults.iter().filter(|kind| *kind != LONG_STEP_KIND).cloned().collect()
     }
 
-    /// Returns the schedule of a plan. Variations and the runs of a corpus have none.
-    pub(super) fn schedule(&self, plan: &Plan) -> Schedule {
+    /// Adds the cutovers, long steps, environment and revert to a generated plan. Variations and
+    /// the runs of a corpus have none.
+    pub(super) fn complete(&self, plan: Plan) -> Plan {
         match self.vary.is_some() || self.corpus.is_some() {
-            true => Schedule::default(),
-            false => Schedule::generate(plan, &self.faults),
+            true => plan,
+            false => plan.with_extras(&self.faults),
         }
     }
 

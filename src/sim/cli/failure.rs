@@ -2,22 +2,22 @@
 use super::args::SimArgs;
 use super::output::print_line;
 
+use crate::plan::Plan;
 use crate::plan::scenario::Scenario;
-use crate::plan::schedule::Schedule;
-use crate::runner::run::{Failure, with_schedule};
-use crate::runner::shrink::shrink_with;
+use crate::runner::run::{Failure, run};
+use crate::runner::shrink::shrink;
 
 /// Prints the broken promise, the seed, the minimized scenario and the command that reproduces it.
 /// Returns the exit code.
 pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     failure.again = args.repro_command(failure.plan.seed);
     print_line!("\n{failure}");
-    let (source, mut schedule) = (failure.again.clone(), args.schedule(&failure.plan));
+    let source = failure.again.clone();
     // A scenario without an environment can also be varied, and be the oracle of a mutation.
-    let plain = Schedule { environment: Default::default(), ..schedule.clone() };
-    let again = with_schedule(failure.plan.clone(), &plain, false).err();
+    let plain = Plan { environment: Default::default(), ..failure.plan.clone() };
+    let again = run(plain, false).err();
     if let Some(again) = again.filter(|it| it.violation.promise == failure.violation.promise) {
-        (schedule, failure) = (plain, again);
+        failure = again;
     }
     let file = args.failure.display();
     let save = |failure: &Failure| {
@@ -27,14 +27,14 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
             plan: failure.plan.clone(),
             expects: Vec::new(),
         };
-        let written = std::fs::write(&args.failure, scenario.text_with_schedule(&schedule));
+        let written = std::fs::write(&args.failure, scenario.text());
         written.inspect_err(|error| eprintln!("could not write {file}: {error}")).is_ok()
     };
     // The search has no time limit, so an interrupted one must leave a scenario too.
     let is_writable = save(&failure);
     print_line!("searching for the shortest scenario that breaks the same promise …");
-    let short = shrink_with(failure, &|plan| with_schedule(plan, &schedule, false).err());
-    print_line!("\n{}\n{}", short.violation, describe(&short, &schedule));
+    let short = shrink(failure, &|plan| run(plan, false).err());
+    print_line!("\n{}\n{}", short.violation, describe(&short));
     if is_writable && save(&short) {
         print_line!("to reproduce: surus sim --scenario {file}");
     }
@@ -42,19 +42,19 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
 }
 
 /// Formats a failure's plan as a readable timeline.
-fn describe(failure: &Failure, schedule: &Schedule) -> String {
+fn describe(failure: &Failure) -> String {
     let plan = &failure.plan;
     let mut moments: Vec<_> = plan.faults.iter().map(|(at, it)| (*at, it.to_string())).collect();
-    moments.extend(schedule.cutovers.iter().map(|it| {
+    moments.extend(plan.cutovers.iter().map(|it| {
         let request = serde_json::to_string(&it.request).unwrap_or_default();
         (it.at_ms, format!("the operator makes the cutover request {request}"))
     }));
-    moments.extend(schedule.long_steps.iter().map(|it| {
+    moments.extend(plan.long_steps.iter().map(|it| {
         let second = it.during.map(|it| format!("; after {} ms, {}", it.after_ms, it.fault));
         let (name, second) = (it.step.step().name(), second.unwrap_or_default());
         (it.at_ms, format!("the next {name} will take {} ms{second}", it.ms))
     }));
-    moments.extend(schedule.revert.map(|it| {
+    moments.extend(plan.revert.map(|it| {
         (it.at_ms, format!("{} is reverted to its snapshot of {} ms", it.target, it.snapshot_ms))
     }));
     moments.push((plan.heal_at, "all faults end".into()));
@@ -74,7 +74,6 @@ mod tests {
     use super::*;
     use crate::check::Violation;
     use crate::fault::Fault;
-    use crate::plan::Plan;
 
     #[test]
     fn timeline_is_sorted_and_ends_with_the_violation() {
@@ -87,7 +86,7 @@ mod tests {
             standing: String::new(),
             again: String::new(),
         };
-        let text = describe(&failure, &Schedule::default());
+        let text = describe(&failure);
         let expected = [
             "  at   7.000 s the operator requests a switchover",
             "  at   9.000 s the operator resumes",

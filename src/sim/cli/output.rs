@@ -5,7 +5,6 @@ use std::io::Write;
 
 use super::args::SimArgs;
 use crate::plan::Plan;
-use crate::plan::schedule::Schedule;
 use crate::runner::coverage::{CoveredStep, coverage};
 use crate::runner::{coverage_file, run};
 
@@ -36,13 +35,9 @@ pub fn print_panic_repro_command() {
 }
 
 /// Reruns a plan and writes its history. Runs are deterministic, so the rerun is identical.
-pub fn write_history(plan: Plan, args: &SimArgs) {
-    write_history_with_schedule(plan, &Schedule::default(), args);
-}
-
-pub(super) fn write_history_with_schedule(plan: Plan, schedule: &Schedule, args: &SimArgs) {
+pub(super) fn write_history(plan: Plan, args: &SimArgs) {
     let Some(file) = &args.history else { return };
-    match std::fs::write(file, run::history_with_schedule(plan, schedule).to_string()) {
+    match std::fs::write(file, run::history(plan).to_string()) {
         Ok(()) => print_line!("history written; view it with: surus replay {}", file.display()),
         Err(error) => eprintln!("could not write {}: {error}", file.display()),
     }

@@ -3,11 +3,11 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::args::SimArgs;
-use super::output::{AGAIN, print_coverage, print_line, write_history_with_schedule};
+use super::output::{AGAIN, print_coverage, print_line, write_history};
 use crate::input_file::{TEXT_BYTES_MAX, read_limited};
 use crate::plan::Plan;
-use crate::plan::scenario::story::Story;
-use crate::plan::schedule::Schedule;
+use crate::plan::mutate::{FIXED_PARTS, can_vary};
+use crate::plan::scenario::Scenario;
 use crate::runner::coverage::CoveredStep;
 use crate::runner::run::Summary;
 use surus_pure::config::repair_indentation;
@@ -29,15 +29,16 @@ pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
     code.max(print_coverage(walked, args))
 }
 
-/// Returns the plans of a scenario file, or of all scenario files in a directory.
+/// Returns the plans of a scenario file, or of all scenario files in a directory, without their
+/// expectations.
 ///
 /// # Errors
 /// Returns the error and location of the first file that cannot be read.
 pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     let files = files(path).map_err(|error| problem!("{}: {error}", path.display()))?;
-    let plan = |file: &PathBuf| match read(file)? {
-        story if story.schedule.is_empty() => Ok(story.plan),
-        _ => Err(problem!("{}: {} cannot be varied", file.display(), Schedule::KEYS)),
+    let plan = |file: &PathBuf| match read(file)?.plan {
+        plan if can_vary(&plan) => Ok(Plan { expects_until: 0, ..plan }),
+        _ => Err(problem!("{}: {FIXED_PARTS} cannot be varied", file.display())),
     };
     let plans: Vec<Plan> = files.iter().map(plan).collect::<Result<_, _>>()?;
     match plans.is_empty() {
@@ -46,7 +47,7 @@ pub fn load_plans(path: &Path) -> Result<Vec<Plan>, Problem> {
     }
 }
 
-fn read(file: &Path) -> Result<Story, Problem> {
+fn read(file: &Path) -> Result<Scenario, Problem> {
     let bytes = read_limited(file, TEXT_BYTES_MAX).map_err(|error| problem!("{error}"));
     let scenario = bytes.and_then(|bytes| parse(&file.display().to_string(), &decode(&bytes)?));
     scenario.map_err(|error| problem!("{}: {error}", file.display()))
@@ -54,13 +55,13 @@ fn read(file: &Path) -> Result<Story, Problem> {
 
 /// Parses the scenario in the file `name` and prints its warnings. An error also names the first
 /// invisible character, which may be its cause.
-fn parse(name: &str, text: &str) -> Result<Story, Problem> {
+fn parse(name: &str, text: &str) -> Result<Scenario, Problem> {
     let (repaired, warning) = repair_indentation(name, text).unzip();
     if let Some(warning) = warning {
         eprintln!("warning: {warning}");
     }
     let (text, mut warnings) = (repaired.as_deref().unwrap_or(text), Vec::new());
-    let parsed = Story::parse(text, &mut warnings);
+    let parsed = Scenario::parse(text, &mut warnings);
     for warning in warnings {
         eprintln!("warning: {name}: {warning}");
     }
@@ -85,7 +86,7 @@ fn files(path: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>) -> i32 {
-    let story = match read(file) {
+    let scenario = match read(file) {
         Ok(parsed) => parsed,
         Err(error) => {
             eprintln!("{error}");
@@ -94,21 +95,21 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>)
     };
     let again = format!("surus sim --scenario {}", file.display());
     AGAIN.set(Some(again.clone()));
-    write_history_with_schedule(story.plan.clone(), &story.schedule, args);
+    write_history(scenario.plan.clone(), args);
     let mut warnings = Vec::new();
-    let outcome = story.run(args.verbose, &mut warnings);
+    let outcome = scenario.run(args.verbose, &mut warnings);
     for warning in warnings {
         eprintln!("warning: {}: {warning}", file.display());
     }
     match outcome {
         Ok(summary) => {
-            print_line!("{}: {}", story.title, format_summary(&summary));
+            print_line!("{}: {}", scenario.title, format_summary(&summary));
             walked.extend(summary.edges);
             0
         }
         Err(mut failure) => {
             failure.again = again;
-            print_line!("{}:\n{failure}", story.title);
+            print_line!("{}:\n{failure}", scenario.title);
             1
         }
     }

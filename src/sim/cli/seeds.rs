@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use super::args::SimArgs;
 use super::corpus::CorpusDir;
 use super::failure;
-use super::output::{AGAIN, print_coverage, print_line, write_history_with_schedule};
+use super::output::{AGAIN, print_coverage, print_line, write_history};
 use super::scenarios::load_plans;
 use crate::plan::{Plan, PlanConstraints};
 use crate::runner::coverage::{CoveredStep, coverage};
@@ -76,9 +76,11 @@ pub fn seeds(args: &SimArgs) -> i32 {
         clustered: args.clustered,
         stories: scenarios,
     };
-    let plan = |seed: u64| match &args.sites {
-        Some(sites) => sites.plan(seed, &wanted),
-        None => Plan::generate_with(seed, &wanted),
+    let plan = |seed: u64| {
+        args.complete(match &args.sites {
+            Some(sites) => sites.plan(seed, &wanted),
+            None => Plan::generate_with(seed, &wanted),
+        })
     };
     let range = seed_range(args);
     let threads = args.jobs.unwrap_or_else(seeds::cores);
@@ -87,7 +89,7 @@ pub fn seeds(args: &SimArgs) -> i32 {
     let limit = args.time.or(args.seeds.is_none().then_some(Duration::from_secs(60)));
     print_line!("seeds from {}", range.start);
     if let Some(plan) = args.seed.map(plan) {
-        write_history_with_schedule(plan.clone(), &args.schedule(&plan), args);
+        write_history(plan, args);
     }
     let (bar, mut tally, mut failed) = (bar(), Tally::default(), None::<Box<Failure>>);
     let one = |seed: u64| -> Outcome {
@@ -95,9 +97,7 @@ pub fn seeds(args: &SimArgs) -> i32 {
             return corpus.run(seed, &wanted);
         }
         AGAIN.set(Some(args.repro_command(seed)));
-        let plan = plan(seed);
-        let schedule = args.schedule(&plan);
-        run::with_schedule(plan, &schedule, args.verbose)
+        run::run(plan(seed), args.verbose)
     };
     seeds::seeds(range.clone(), threads, &one, &mut |outcome| {
         match outcome {

@@ -46,8 +46,6 @@ pub struct Context {
     pub(crate) faulted_at: Millis,
     /// True once all faults have ended.
     pub healed: bool,
-    /// The real time in ms just after the last expectation of a story, or 0 if there is none.
-    pub(crate) expects_until: Millis,
     /// The faults of named steps that have begun.
     pub(crate) step_faults: Vec<StepFault>,
     /// Whether every log line is printed immediately.
@@ -55,6 +53,7 @@ pub struct Context {
     /// The hosts that have lost power without closing their connections.
     pub(crate) outages: Outages,
     pub(crate) long_steps: LongSteps,
+    /// The plan's environment, without the one-time events that have happened.
     pub(crate) environment: Environment,
     pub(crate) retention: Retention,
     pub(crate) stalls: Stalls,
@@ -79,12 +78,11 @@ impl Context {
             last_fault: None,
             faulted_at: 0,
             healed: false,
-            expects_until: 0,
             step_faults: Vec::new(),
             verbose: false,
             outages: Outages::default(),
-            long_steps: LongSteps::default(),
-            environment: Environment::default(),
+            long_steps: LongSteps { pending: plan.long_steps.clone(), ..LongSteps::default() },
+            environment: plan.environment,
             retention: Retention::default(),
             stalls: Stalls::default(),
             handover: Handover::default(),
@@ -109,12 +107,12 @@ impl Context {
     /// Returns true while a story has an expectation left. Until then, the simulated operator and
     /// the other site do only what the story contains.
     pub(crate) fn has_expectations(&self) -> bool {
-        self.now < self.expects_until
+        self.now < self.plan.expects_until
     }
 
     /// Returns the real time in ms at which all faults have ended and no expectation is left.
     pub(crate) fn story_ends_at(&self) -> Millis {
-        self.plan.heal_at.max(self.expects_until)
+        self.plan.heal_at.max(self.plan.expects_until)
     }
 
     /// Returns true once all faults have ended and no expectation is left.

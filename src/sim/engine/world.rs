@@ -45,7 +45,7 @@ pub fn newest(hosts: &[Host]) -> Option<&Consensus> {
 }
 
 impl World {
-    /// Creates the initial state, with the first events and all faults in the queue.
+    /// Creates the initial state, with the first events and the faults in the queue.
     pub fn new(plan: Plan) -> World {
         let mut ctx = Context::new(plan);
         let (plan, rng) = (&ctx.plan, &mut ctx.rng);
@@ -63,7 +63,7 @@ impl World {
             remote.write(ctx.next_serial());
             ctx.after(REMOTE_WRITE_MS, Event::RemoteWrites);
         }
-        for (at, fault) in ctx.plan.faults.clone() {
+        for (at, fault) in ctx.plan.faults.clone().into_iter().filter(|(_, it)| it.is_queued()) {
             ctx.after(at, Event::Fault(Box::new(fault)));
         }
         ctx.after(ctx.plan.heal_at, Event::Heal);

@@ -95,7 +95,7 @@ impl From<FlowState> for String {
 }
 
 /// A state that runs an operation, such as `replica_build.copying`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct Step(pub FlowState);
 

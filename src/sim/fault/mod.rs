@@ -6,13 +6,13 @@ use super::model::disk::JournalFate;
 use super::plan::config_changes::Settings;
 use surus_pure::cluster::Millis;
 
-pub mod added;
 pub mod flow_state;
 pub mod random;
 mod tag;
 mod target;
 mod text;
 
+use flow_state::Step;
 pub use tag::Tag;
 pub use target::{Members, Target};
 
@@ -187,9 +187,45 @@ pub enum Fault {
     ///
     /// Generated only for a cluster with sites.
     SwitchToSite { target: Target },
+    /// The [step](../scenarios.md#steps-and-states) fails.
+    ///
+    /// Only scenario files use this fault and the following three.
+    FailStep { target: Members, step: Step, count: Option<u64>, ms: Option<Millis> },
+    /// The step hangs.
+    HangStep { target: Members, step: Step, count: Option<u64>, ms: Option<Millis> },
+    /// The other site stops writing, and the operator promotes the standby cluster.
+    PromoteCluster,
+    /// The other site fails over and loses its last WAL records.
+    RemoteFailover { lost_records: usize },
 }
 
 impl Fault {
+    /// Returns true if the fault is an event in the queue. The runner injects any other fault
+    /// between two events, as soon as its time has passed.
+    pub(crate) fn is_queued(&self) -> bool {
+        !matches!(
+            self,
+            Fault::FailStep { .. }
+                | Fault::HangStep { .. }
+                | Fault::PromoteCluster
+                | Fault::RemoteFailover { .. }
+        )
+    }
+
+    /// Returns true if the fault has an effect only on a standby cluster.
+    pub(crate) fn needs_other_site(&self) -> bool {
+        matches!(
+            self,
+            Fault::RemoteDown { .. }
+                | Fault::RemoteReplaced { .. }
+                | Fault::RemoteFailover { .. }
+                | Fault::SectionSlips { .. }
+                | Fault::SitesChange { .. }
+                | Fault::BothSitesWrite
+                | Fault::PromoteCluster
+        )
+    }
+
     /// Returns the fault's name in scenario files.
     pub fn kind(&self) -> String {
         match serde_json::to_value(self) {

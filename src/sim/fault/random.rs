@@ -33,7 +33,7 @@ pub const BASIC_KINDS: [&str; 11] = [
 
 /// The kinds that plan generation adds separately: faults of a standby cluster's remote site, lag
 /// and operator actions. The last two kinds in the list are generated only on request.
-pub const ADDED_KINDS: [&str; 24] = [
+pub const FURTHER_KINDS: [&str; 24] = [
     "order",
     "patch",
     "pause",

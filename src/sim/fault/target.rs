@@ -67,8 +67,8 @@ impl From<Target> for String {
 
 /// The members to which a step's fault or an expected state applies. A role is looked up at each
 /// use, because the member that will initialize the cluster is not known in advance.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub enum Members {
     Any,
     One(Target),
@@ -96,5 +96,14 @@ impl TryFrom<String> for Members {
                  n0, n1, …"
             )
         })
+    }
+}
+
+impl From<Members> for String {
+    fn from(members: Members) -> String {
+        match members {
+            Members::Any => String::from("any"),
+            Members::One(target) => target.into(),
+        }
     }
 }

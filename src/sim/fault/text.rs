@@ -53,6 +53,7 @@ impl Fault {
             Fault::Tag { target, tag } => format!("tags {target} with {tag:?}"),
             Fault::Pause { ms } => format!("pauses the cluster and resumes it {ms} ms later"),
             Fault::Resume => "resumes".into(),
+            Fault::PromoteCluster => "promotes the standby cluster".into(),
             Fault::PromoteByHand { target } => {
                 format!("manually promotes {target}, or the next node if that is the leader")
             }
@@ -107,6 +108,8 @@ impl Fault {
             Fault::HangOperations { target, count } => {
                 format!("on {target}, the next {count} operations hang")
             }
+            Fault::FailStep { target, step, .. } => format!("{} fails on {target}", step.0),
+            Fault::HangStep { target, step, .. } => format!("{} hangs on {target}", step.0),
             Fault::RemoveData { target } => {
                 format!("the data directory of {target} is removed while its server is running")
             }
@@ -158,6 +161,9 @@ impl Fault {
             Fault::BothSitesWrite => "the other site is promoted by mistake".into(),
             Fault::RemoteDown { ms } => format!("the other site is unreachable for {ms} ms"),
             Fault::RemoteBack => "the other site responds again".into(),
+            Fault::RemoteFailover { lost_records } => {
+                format!("the other site fails over and loses {lost_records} WAL records")
+            }
             Fault::SectionBack => "the standby_cluster section is restored".into(),
             Fault::StallStreams { ms } => format!("no standby receives WAL for {ms} ms"),
             Fault::RemoteReplaced { ms } => {

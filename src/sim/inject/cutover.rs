@@ -1,5 +1,4 @@
-//! The simulated operator's requests for a restore or a major upgrade. They are not faults of a
-//! plan, because the released type [`Fault`](crate::fault::Fault) cannot get a variant.
+//! The simulated operator's requests for a restore or a major upgrade.
 use surus_pure::cluster::cutover::{Change, Job, Restore, Step, Target, TargetKind, Upgrade};
 use surus_pure::cluster::state::log_entry::LogEntry;
 

@@ -16,10 +16,8 @@ pub(crate) mod steps;
 use super::engine::context::NO_NODE;
 use super::engine::event::{Event, HostEvent};
 use super::engine::world::World;
-use super::fault::added::AddedFault;
 use super::fault::{Fault, Tag, Target};
 use super::model::disk::JournalFate;
-use super::model::step_fault::{Effect, StepFault};
 use super::postgres::blocking;
 use super::postgres::recovery::Blocker;
 use surus_pure::cluster::Millis;
@@ -31,31 +29,6 @@ pub fn inject(world: &mut World, fault: Fault) {
         None => world.ctx.log(NO_NODE, &format!("FAULT: {fault}")),
     }
     apply(world, fault);
-}
-
-/// Logs and applies a fault that only a scenario file can contain.
-pub(crate) fn inject_added(world: &mut World, fault: AddedFault) {
-    world.ctx.log(NO_NODE, &format!("FAULT: {fault}"));
-    world.ctx.faulted_at = world.ctx.now;
-    world.checks.calm.disturbed_at = world.ctx.now;
-    world.checks.costs.restart(world.ctx.now);
-    match fault {
-        AddedFault::FailStep { target, step, count, ms }
-        | AddedFault::HangStep { target, step, count, ms } => {
-            let fails = matches!(fault, AddedFault::FailStep { .. });
-            let ends_at = ms.map_or(Millis::MAX, |ms| world.ctx.now.saturating_add(ms));
-            world.ctx.step_faults.push(StepFault {
-                target,
-                step: step.0,
-                effect: if fails { Effect::Fails } else { Effect::Hangs },
-                ends_at: ends_at.min(world.ctx.plan.heal_at),
-                attempts: 0,
-                attempts_max: count.unwrap_or(u64::MAX),
-            });
-        }
-        AddedFault::PromoteCluster => sites::promote_cluster(world),
-        AddedFault::RemoteFailover { lost_records } => sites::fail_over_remote(world, lost_records),
-    }
 }
 
 pub(crate) fn apply(world: &mut World, fault: Fault) {
@@ -79,6 +52,7 @@ pub(crate) fn apply(world: &mut World, fault: Fault) {
         | Fault::ExceedLimits { .. }
         | Fault::FailOperations { .. }
         | Fault::HangOperations { .. } => inject_process(world, fault),
+        Fault::FailStep { .. } | Fault::HangStep { .. } => steps::begin(&mut world.ctx, fault),
         Fault::PowerCut { .. }
         | Fault::PowerBack { .. }
         | Fault::StickDisk { .. }
@@ -108,6 +82,8 @@ pub(crate) fn apply(world: &mut World, fault: Fault) {
         Fault::RemoteDown { .. }
         | Fault::RemoteReplaced { .. }
         | Fault::RemoteBack
+        | Fault::RemoteFailover { .. }
+        | Fault::PromoteCluster
         | Fault::SectionSlips { .. }
         | Fault::SectionBack
         | Fault::SitesChange { .. }
@@ -303,6 +279,8 @@ fn inject_site(world: &mut World, fault: Fault) {
             schedule(world, ms, Fault::RemoteBack);
         }
         Fault::RemoteBack => sites::remote_returns(world),
+        Fault::RemoteFailover { lost_records } => sites::fail_over_remote(world, lost_records),
+        Fault::PromoteCluster => sites::promote_cluster(world),
         Fault::SectionSlips { ms } if world.remote.up => {
             operator::remove_section(world);
             schedule(world, ms, Fault::SectionBack);

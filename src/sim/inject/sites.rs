@@ -225,7 +225,7 @@ pub fn hand_over(world: &mut World) {
     }
     if world.ctx.has_expectations() {
         (world.remote.up, world.remote.replaced) = (true, false);
-        return world.ctx.after(world.ctx.expects_until - world.ctx.now, Event::HandOver);
+        return world.ctx.after(world.ctx.plan.expects_until - world.ctx.now, Event::HandOver);
     }
     if awaits_repair(world) || awaits_source(world) {
         return world.ctx.after(1000, Event::HandOver);

@@ -1,8 +1,9 @@
 //! Applies `fail_step` and `hang_step` to a running operation.
 use surus_pure::cluster::Millis;
 
+use crate::engine::context::Context;
 use crate::engine::world::World;
-use crate::fault::{Members, Target};
+use crate::fault::{Fault, Members, Target};
 use crate::model::daemon::Work;
 use crate::model::step_fault::{Effect, StepFault};
 
@@ -17,6 +18,24 @@ pub(crate) fn includes(world: &World, members: Members, node: usize) -> bool {
         Members::One(Target::Holder) => world.holder() == Some(node),
         Members::One(Target::Arbiter) => world.arbiter() == Some(node),
     }
+}
+
+/// Activates a `fail_step` or `hang_step`. It ends with all other faults at the latest.
+pub(super) fn begin(ctx: &mut Context, fault: Fault) {
+    let (effect, target, step, count, ms) = match fault {
+        Fault::FailStep { target, step, count, ms } => (Effect::Fails, target, step, count, ms),
+        Fault::HangStep { target, step, count, ms } => (Effect::Hangs, target, step, count, ms),
+        _ => return,
+    };
+    let ends_at = ms.map_or(Millis::MAX, |ms| ctx.now.saturating_add(ms));
+    ctx.step_faults.push(StepFault {
+        target,
+        step: step.0,
+        effect,
+        ends_at: ends_at.min(ctx.plan.heal_at),
+        attempts: 0,
+        attempts_max: count.unwrap_or(u64::MAX),
+    });
 }
 
 /// Applies the first active fault of the step that the flow `serial` runs. Returns true if the step

@@ -1,5 +1,4 @@
-//! The schedule of the operator's restores and major upgrades. It accompanies a [`Plan`], because
-//! that released type cannot get a field.
+//! The schedule of the operator's restores and major upgrades.
 use serde::{Deserialize, Serialize};
 use surus_pure::cluster::Millis;
 
@@ -44,8 +43,8 @@ const UPGRADE_ENDINGS: [&[Request]; 3] =
     [&[Request::Cancel], &[Request::Finish], &[Request::Undo, Request::Finish]];
 
 /// Generates one or two operations of the requested `kinds`, shortly before a fault of the plan.
-/// It uses a separate random generator, so that the plan is unchanged.
-pub fn generate(plan: &Plan, kinds: &[String]) -> Vec<Scheduled> {
+/// It uses a separate random generator, so that the other parts of the plan are unchanged.
+pub(super) fn generate(plan: &Plan, kinds: &[String]) -> Vec<Scheduled> {
     let wanted: Vec<&String> =
         kinds.iter().filter(|it| CUTOVER_KINDS.contains(&it.as_str())).collect();
     if wanted.is_empty() {

@@ -72,8 +72,8 @@ impl SlowReceiver {
     }
 }
 
-/// Generates the environment of a plan. It uses a separate random generator, so that the plan is
-/// unchanged.
+/// Generates the environment of a plan. It uses a separate random generator, so that the other
+/// parts of the plan are unchanged.
 pub(super) fn generate(plan: &Plan) -> Environment {
     let mut rng = Rng::new(plan.seed ^ 0xE2F1_2011);
     let (volume, checkpoint_ms) = (rng.between(8_000, 64_000), rng.between(2_000, 30_000));

@@ -97,8 +97,8 @@ impl SecondEvent {
 }
 
 /// Generates the long steps of a plan with these fault `kinds`. It uses a separate random
-/// generator, so that the plan is unchanged.
-pub fn generate(plan: &Plan, kinds: &[String]) -> Vec<LongStep> {
+/// generator, so that the other parts of the plan are unchanged.
+pub(super) fn generate(plan: &Plan, kinds: &[String]) -> Vec<LongStep> {
     let is_wanted = match kinds {
         [] => plan.seed % ONE_IN == ONE_IN - 1,
         kinds => kinds.iter().any(|kind| kind == LONG_STEP_KIND),

@@ -1,5 +1,4 @@
-//! The revert of one member's disks to a snapshot. It accompanies a [`Plan`], because the released
-//! `Fault` cannot get a variant.
+//! The revert of one member's disks to a snapshot.
 use serde::{Deserialize, Serialize};
 use surus_pure::cluster::Millis;
 
@@ -37,8 +36,8 @@ impl Revert {
     }
 }
 
-/// Generates a revert if `kinds` lists it. It uses a separate random generator, so that the plan is
-/// unchanged.
+/// Generates a revert if `kinds` lists it. It uses a separate random generator, so that the other
+/// parts of the plan are unchanged.
 pub(super) fn generate(plan: &Plan, kinds: &[String]) -> Option<Revert> {
     kinds.iter().find(|it| *it == REVERT_KIND)?;
     let mut rng = Rng::new(plan.seed ^ 0x2E7E_27ED);

@@ -172,7 +172,7 @@ mod tests {
         let kept =
             std::fs::read_to_string(folder.join("kept-00000.yaml")).expect("the file exists");
         assert_eq!(
-            Scenario::parse(&kept).expect("the scenario parses").plan.faults,
+            Scenario::parse(&kept, &mut Vec::new()).expect("the scenario parses").plan.faults,
             scenario(1, 2).faults
         );
         assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 1);

@@ -11,7 +11,6 @@ use crate::inject;
 use crate::inject::cutover_schedule::Operator;
 use crate::inject::revert::Reverting;
 use crate::plan::Plan;
-use crate::plan::schedule::Schedule;
 use surus_pure::cluster::Millis;
 use surus_pure::replay::history::History;
 
@@ -85,51 +84,21 @@ impl std::fmt::Display for Failure {
 
 /// A callback that receives the simulation and the event time before each event. It returns true
 /// once it has nothing left to wait for.
-pub type Watch<'a> = &'a mut dyn FnMut(&mut World, Millis) -> Result<bool, Violation>;
+pub(crate) type Watch<'a> = &'a mut dyn FnMut(&mut World, Millis) -> Result<bool, Violation>;
 
 /// Runs a plan to completion.
 ///
 /// # Errors
 /// Returns the broken promise together with the last events.
 pub fn run(plan: Plan, verbose: bool) -> Result<Summary, Box<Failure>> {
-    ended(plan, &Schedule::default(), verbose, None)
-}
-
-/// Runs a plan to completion, and continues for as long as `watch` is waiting for something.
-///
-/// # Errors
-/// Returns the broken promise or the error from `watch`, together with the last events.
-pub fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<Failure>> {
-    ended(plan, &Schedule::default(), verbose, Some(watch))
-}
-
-/// Like [`run`], with the cutovers, long steps, revert and environment of a `schedule`.
-///
-/// # Errors
-/// Returns the broken promise together with the last events.
-pub fn with_schedule(
-    plan: Plan,
-    schedule: &Schedule,
-    verbose: bool,
-) -> Result<Summary, Box<Failure>> {
-    let mut operator = Operator::new(&schedule.cutovers);
-    ended(plan, schedule, verbose, Some(&mut |world: &mut World, _| operator.act(world)))
+    watched(plan, verbose, &mut |_, _| Ok(true))
 }
 
 /// Runs a plan until it ends or breaks a promise, and returns a history file for `surus replay`.
 pub fn history(plan: Plan) -> Value {
-    history_with_schedule(plan, &Schedule::default())
-}
-
-pub(crate) fn history_with_schedule(plan: Plan, schedule: &Schedule) -> Value {
-    let mut operator = Operator::new(&schedule.cutovers);
-    let mut world = world_of(plan.clone(), schedule);
+    let mut world = World::new(plan.clone());
     world.keep_history();
-    let ended = run_to_completion(
-        &mut world,
-        schedule,
-        Some(&mut |world: &mut World, _| operator.act(world)),
-    );
+    let ended = run_to_completion(&mut world, &mut |_, _| Ok(true));
     let ending = ended.map_or_else(|broken| broken.to_string(), |_| "every promise held".into());
     let mut about = Map::new();
     about.insert("version".into(), env!("CARGO_PKG_VERSION").into());
@@ -138,24 +107,15 @@ pub(crate) fn history_with_schedule(plan: Plan, schedule: &Schedule) -> Value {
     History::file(about, &world.history)
 }
 
-fn world_of(plan: Plan, schedule: &Schedule) -> World {
+/// Runs a plan to completion, and continues for as long as `watch` is waiting for something.
+///
+/// # Errors
+/// Returns the broken promise or the error from `watch`, together with the last events.
+pub(crate) fn watched(plan: Plan, verbose: bool, watch: Watch) -> Result<Summary, Box<Failure>> {
     let mut world = World::new(plan);
-    world.ctx.long_steps.pending.clone_from(&schedule.long_steps);
-    world.ctx.environment = schedule.environment;
-    world.ctx.expects_until = schedule.expects_until;
-    world
-}
-
-pub(crate) fn ended(
-    plan: Plan,
-    schedule: &Schedule,
-    verbose: bool,
-    watch: Option<Watch>,
-) -> Result<Summary, Box<Failure>> {
-    let mut world = world_of(plan, schedule);
     world.ctx.verbose = verbose;
     let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        run_to_completion(&mut world, schedule, watch)
+        run_to_completion(&mut world, watch)
     }));
     match ended.unwrap_or_else(|panic| Err(assertion(&*panic))) {
         Ok(recovered_in_ms) => Ok(Summary {
@@ -211,26 +171,22 @@ fn await_complete_archive(
     Ok(())
 }
 
-fn run_to_completion(
-    world: &mut World,
-    schedule: &Schedule,
-    mut watch: Option<Watch>,
-) -> Result<Millis, Violation> {
-    let mut reverting = schedule.revert.map(Reverting::Planned);
-    let mut added_faults = schedule.added_faults.iter().peekable();
+fn run_to_completion(world: &mut World, watch: Watch) -> Result<Millis, Violation> {
+    let plan = &world.ctx.plan;
+    let mut operator = Operator::new(&plan.cutovers);
+    let mut reverting = plan.revert.map(Reverting::Planned);
+    let mut unqueued: Vec<_> = plan.faults.iter().filter(|it| !it.1.is_queued()).copied().collect();
+    unqueued.sort_by_key(|(at, _)| *at);
+    let mut unqueued = unqueued.into_iter().peekable();
     let mut step = |world: &mut World| {
-        while let Some((_, fault)) = added_faults.next_if(|(at, _)| *at <= world.ctx.now) {
-            inject::inject_added(world, *fault);
+        while let Some((_, fault)) = unqueued.next_if(|(at, _)| *at <= world.ctx.now) {
+            inject::inject(world, fault);
         }
         reverting = reverting.take().and_then(|it| it.advance(world));
-        let watch_is_done = match &mut watch {
-            Some(watch) => {
-                let at = world.ctx.next_at();
-                (**watch)(world, at)?
-            }
-            None => true,
-        };
-        world.step().map(|()| watch_is_done)
+        let at = world.ctx.next_at();
+        let watch_is_done = watch(world, at)?;
+        let is_done = operator.act(world)? && watch_is_done;
+        world.step().map(|()| is_done)
     };
     while !world.ctx.healed {
         step(world)?;
@@ -240,14 +196,14 @@ fn run_to_completion(
         |world: &World| healed_at.max(world.ctx.long_steps.busy_at).max(world.ctx.handover.busy_at);
     let mut healthy_since = None;
     while world.ctx.now
-        < calm_since(world).max(schedule.expects_until).saturating_add(RECOVERY_MS_MAX)
+        < calm_since(world).max(world.ctx.plan.expects_until).saturating_add(RECOVERY_MS_MAX)
     {
-        let watch_is_done = step(world)?;
+        let is_done = step(world)?;
         let is_busy = !world.ctx.long_steps.running.is_empty() || second_site::is_pending(world);
         if !world.is_healthy() || is_busy {
             healthy_since = None;
         } else if world.ctx.now >= *healthy_since.get_or_insert(world.ctx.now) + HEALTHY_MS
-            && watch_is_done
+            && is_done
             && !is_rolling(world)
         {
             let recovered_in_ms = (world.ctx.now - HEALTHY_MS).saturating_sub(calm_since(world));

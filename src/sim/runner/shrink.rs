@@ -3,21 +3,13 @@
 //! The plan is simplified in one respect at a time, and each simplification that still breaks the
 //! promise is kept. The search ends when no simpler plan fails, so the result is short but not
 //! necessarily the shortest.
-use std::time::{Duration, Instant};
-
-use super::run::{Failure, run};
+use super::run::Failure;
 use crate::fault::Fault;
 use crate::model::link::FAIR;
 use crate::plan::{OPERATION_MS_MAX, Plan};
 
-/// Minimizes a failure for at most `time` and returns the simplest failure found.
-pub fn shrink(failure: Box<Failure>, time: Duration) -> Box<Failure> {
-    let started = Instant::now();
-    shrink_with(failure, &|plan| (started.elapsed() < time).then(|| run(plan, false).err())?)
-}
-
 /// Minimizes a failure without a time limit, so that the result does not depend on the machine.
-pub(crate) fn shrink_with(
+pub(crate) fn shrink(
     failure: Box<Failure>,
     fails: &dyn Fn(Plan) -> Option<Box<Failure>>,
 ) -> Box<Failure> {
@@ -117,7 +109,7 @@ mod tests {
         plan.faults.push((8_000, Fault::KillPostgres { target: Target::Holder }));
         plan.faults.insert(3, (7_500, frozen));
         plan.operations_fail = 50;
-        let short = shrink_with(fails(plan).expect("the plan fails"), &fails);
+        let short = shrink(fails(plan).expect("the plan fails"), &fails);
         assert_eq!(short.plan.faults, [(7_500, frozen)]);
         assert_eq!((short.plan.operations_fail, short.violation.promise), (0, "P1"));
     }

@@ -76,7 +76,7 @@ pub(crate) fn missing(world: &World) -> Option<String> {
 pub(crate) fn overdue(world: &World) -> Option<String> {
     let ctx = &world.ctx;
     let since = ctx.faulted_at.max(ctx.long_steps.busy_at).max(ctx.handover.stage_began_at);
-    let since = since.max(ctx.expects_until);
+    let since = since.max(ctx.plan.expects_until);
     if !ctx.healed || ctx.now < since + RECOVERY_MS_MAX || !is_pending(world) {
         return None;
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use surus_pure::problem::{Problem, problem};
 
-use super::Expect;
 use crate::check::liveness::second_site;
 use crate::engine::world::World;
 use crate::fault::flow_state::FlowState;
@@ -16,10 +15,12 @@ use crate::model::remote_site::REMOTE;
 /// The name of the other site in `upstreams`.
 const OTHER_SITE: &str = "other_site";
 
-/// The keys of the released [`Expect`], which describes them, and the keys that it cannot hold.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// The expectations at one point in time. Omitted fields are not checked.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Expectation {
+    /// `some`, `none`, a node such as `n1`, or `same` or `another` relative to the previous check.
+    #[serde(skip_serializing_if = "Option::is_none")]
     leader: Option<String>,
     /// Has the same values as `leader`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -27,32 +28,38 @@ pub(crate) struct Expectation {
     /// The state of a flow on each listed member.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     states: BTreeMap<String, FlowState>,
+    /// The timeline of the server that accepts writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
     timeline: Option<u32>,
+    /// The number of promotions so far, including the first start.
+    #[serde(skip_serializing_if = "Option::is_none")]
     promotions: Option<u64>,
+    /// The number of completed copies of a data directory so far.
+    #[serde(skip_serializing_if = "Option::is_none")]
     copies: Option<u64>,
+    /// The number of lost acknowledged commits.
+    #[serde(skip_serializing_if = "Option::is_none")]
     lost: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<usize>,
+    /// The number of replication slots on the server that accepts writes.
+    #[serde(skip_serializing_if = "Option::is_none")]
     slots: Option<usize>,
+    /// How often logical slot consumers have started from scratch, including the first time.
+    #[serde(skip_serializing_if = "Option::is_none")]
     consumer_begins: Option<u64>,
+    /// Whether one member accepts writes and all other members stream from it.
+    #[serde(skip_serializing_if = "Option::is_none")]
     well: Option<bool>,
+    /// Whether the cluster has a system identifier.
+    #[serde(skip_serializing_if = "Option::is_none")]
     initialized: Option<bool>,
+    /// The upstream of each listed standby, such as `{n0: n1}`.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     upstreams: BTreeMap<String, String>,
 }
 
-impl From<&Expect> for Expectation {
-    fn from(expect: &Expect) -> Expectation {
-        serde_json::to_value(expect)
-            .and_then(serde_json::from_value)
-            .expect("an expectation has every released key")
-    }
-}
-
 impl Expectation {
-    /// Returns `None` if the released type lacks one of the keys in use.
-    pub(super) fn released(&self) -> Option<Expect> {
-        serde_json::to_value(self).and_then(serde_json::from_value).ok()
-    }
-
     /// Rejects a name that cannot occur in a cluster of `nodes` members.
     pub(super) fn validate(&self, nodes: usize) -> Result<(), Problem> {
         let validate = |key: &str, name: &str, keywords: &[&str]| {

@@ -2,9 +2,7 @@
 use surus_pure::cluster::Millis;
 
 use crate::fault::Fault;
-use crate::fault::added::AddedFault;
 use crate::plan::Plan;
-use crate::plan::schedule::Schedule;
 use crate::runner::run::RECOVERY_MS_MAX;
 
 /// How long a fault can outlast the story by default. A file may use a huge duration for "forever".
@@ -12,17 +10,13 @@ const AFTER_STORY_MS_MAX: Millis = 3_600_000;
 
 /// Postpones the default `heal_at` until the faults have ended. If the file sets the key, returns
 /// a warning for a fault that it cuts short before an expectation.
-pub(super) fn set_heal_at(
-    plan: &mut Plan,
-    schedule: &Schedule,
-    is_written: bool,
-) -> Option<String> {
-    let checked_until = schedule.expects_until;
-    let periods = periods(plan, schedule);
+pub(super) fn set_heal_at(plan: &mut Plan, is_written: bool) -> Option<String> {
+    let checked_until = plan.expects_until;
+    let periods = periods(plan);
     if plan.heal_at == Plan::default().heal_at {
         // Random failures and a lossy link then last for the whole of a long story.
         let is_late = checked_until > plan.heal_at + RECOVERY_MS_MAX;
-        let late = (is_late && schedule.long_steps.is_empty()).then_some(checked_until);
+        let late = (is_late && plan.long_steps.is_empty()).then_some(checked_until);
         let starts = periods.iter().map(|(at, _)| at.saturating_add(1));
         plan.heal_at = starts.chain(late).fold(plan.heal_at, Millis::max);
     }
@@ -41,18 +35,14 @@ pub(super) fn set_heal_at(
 
 /// Returns the beginning and the end of each fault. A lasting fault without a duration remains
 /// until the last expectation.
-fn periods(plan: &Plan, schedule: &Schedule) -> Vec<(Millis, Millis)> {
+fn periods(plan: &Plan) -> Vec<(Millis, Millis)> {
     let period = |at: Millis, duration: Option<Millis>| match duration {
         Some(ms) => (at, at.saturating_add(ms)),
-        None => (at, at.max(schedule.expects_until)),
+        None => (at, at.max(plan.expects_until)),
     };
-    let released = plan.faults.iter().map(|(at, fault)| period(*at, duration_of(fault)));
-    let added = schedule.added_faults.iter().map(|(at, fault)| match fault {
-        AddedFault::FailStep { ms, .. } | AddedFault::HangStep { ms, .. } => period(*at, *ms),
-        AddedFault::PromoteCluster | AddedFault::RemoteFailover { .. } => period(*at, Some(0)),
-    });
-    let revert = schedule.revert.map(|it| period(it.at_ms, Some(it.ms)));
-    released.chain(added).chain(revert).collect()
+    let faults = plan.faults.iter().map(|(at, fault)| period(*at, duration_of(fault)));
+    let revert = plan.revert.map(|it| period(it.at_ms, Some(it.ms)));
+    faults.chain(revert).collect()
 }
 
 /// Returns `None` for a lasting fault without a duration.
@@ -60,7 +50,9 @@ fn duration_of(fault: &Fault) -> Option<Millis> {
     if let Fault::Tag { .. }
     | Fault::Journal { .. }
     | Fault::FailOperations { .. }
-    | Fault::HangOperations { .. } = fault
+    | Fault::HangOperations { .. }
+    | Fault::FailStep { ms: None, .. }
+    | Fault::HangStep { ms: None, .. } = fault
     {
         return None;
     }

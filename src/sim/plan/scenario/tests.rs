@@ -1,17 +1,16 @@
 use super::Scenario;
-use super::story::Story;
 
 const VALID: &str = "scenario: x\nstory:\n  - {at_ms: 10000, fault: switchover}\n";
 
-fn parse(text: &str) -> Story {
-    Story::parse(text, &mut Vec::new()).unwrap_or_else(|error| panic!("{text}: {error}"))
+fn parse(text: &str) -> Scenario {
+    Scenario::parse(text, &mut Vec::new()).unwrap_or_else(|error| panic!("{text}: {error}"))
 }
 
 #[test]
 fn scenario_round_trips() {
     let text = format!("{VALID}  - {{at_ms: 12000, expect: {{leader: another, lost: 0}}}}\n");
-    let one = Scenario::parse(&text).expect("the scenario parses");
-    let two = Scenario::parse(&one.text()).unwrap_or_else(|e| panic!("{e}\n{}", one.text()));
+    let one = parse(&text);
+    let two = parse(&one.text());
     assert_eq!((one.plan, one.expects), (two.plan, two.expects));
 }
 
@@ -19,11 +18,9 @@ fn scenario_round_trips() {
 fn long_steps_round_trip() {
     let step = "{at_ms: 1, step: base_backup, ms: 9000, progress_ms: 5}";
     let text = format!("{VALID}long_steps:\n  - {step}\n");
-    let one = parse(&text).schedule;
-    let saved = Scenario::parse(VALID).expect("the scenario parses").text_with_schedule(&one);
-    let two = parse(&saved).schedule;
-    assert_eq!((one.long_steps.len(), &one), (1, &two));
-    assert!(Scenario::parse(&saved).is_err(), "the long step would be lost");
+    let one = parse(&text);
+    let two = parse(&one.text());
+    assert_eq!((one.plan.long_steps.len(), &one.plan), (1, &two.plan));
 }
 
 #[test]
@@ -42,7 +39,7 @@ fn parse_errors_have_line_and_column() {
         ("scenario: x\ncluster: {nods: 3}\nstory: []\n", "nods"),
         ("scenario: [\n", "line 1 column 11"),
     ] {
-        let error = Scenario::parse(text).expect_err(text);
+        let error = Scenario::parse(text, &mut Vec::new()).expect_err(text);
         assert!(error.says(expected) && error.says("line"), "{text}: {error}");
         assert_eq!(error.to_string().lines().count(), 1, "{error}");
     }
@@ -51,8 +48,8 @@ fn parse_errors_have_line_and_column() {
 #[test]
 fn faults_end_after_the_last_one_by_default() {
     let text = format!("{VALID}  - {{at_ms: 90000, fault: switchover}}\n");
-    let scenario = Scenario::parse(&text).expect("the scenario parses");
-    assert_eq!(scenario.run(false).expect("every promise holds").promotions, 3);
+    let scenario = parse(&text);
+    assert_eq!(scenario.run(false, &mut Vec::new()).expect("every promise holds").promotions, 3);
 }
 
 fn heal_at_and_warnings(cluster: &str, fault: &str) -> (u64, String) {
@@ -61,8 +58,8 @@ fn heal_at_and_warnings(cluster: &str, fault: &str) -> (u64, String) {
          - {{at_ms: 90000, expect: {{lost: 0}}}}\n"
     );
     let mut warnings = Vec::new();
-    let story = Story::parse(&text, &mut warnings).expect(&text);
-    (story.plan.heal_at, warnings.join("\n"))
+    let scenario = Scenario::parse(&text, &mut warnings).expect(&text);
+    (scenario.plan.heal_at, warnings.join("\n"))
 }
 
 #[test]
@@ -96,7 +93,7 @@ fn settings_that_do_not_apply_as_written_cause_warnings() {
 fn yaml_tag_can_name_fault() {
     let with = |fault| {
         let text = format!("{VALID}  - {{at_ms: 20000, fault: {fault}}}\n");
-        Scenario::parse(&text).expect(&text).plan.faults
+        parse(&text).plan.faults
     };
     assert_eq!(with("!freeze {target: n1, ms: 5}"), with("{freeze: {target: n1, ms: 5}}"));
 }
@@ -105,10 +102,7 @@ fn yaml_tag_can_name_fault() {
 fn failed_expectation_is_reported() {
     let text = format!("{VALID}  - {{at_ms: 20000, expect: {{leader: same}}}}\n");
     let text = text.replace("story:\n", "story:\n  - {at_ms: 9000, expect: {leader: some}}\n");
-    let failure = Scenario::parse(&text)
-        .expect("the scenario parses")
-        .run(false)
-        .expect_err("the leader changed");
+    let failure = parse(&text).run(false, &mut Vec::new()).expect_err("the leader changed");
     assert!(failure.violation.what.contains("not same"), "{failure}");
 }
 
@@ -135,17 +129,21 @@ fn error_for_a_wrong_name_lists_the_right_ones() {
         ("expect: {upstreams: {n0: remote}}".into(), "n0, n1, n2, other_site"),
     ] {
         let text = format!("scenario: x\nstory:\n  - {{at_ms: 1, {moment}}}\n");
-        let error = Story::parse(&text, &mut Vec::new()).expect_err(&text);
+        let error = Scenario::parse(&text, &mut Vec::new()).expect_err(&text);
         assert!(error.says(expected) && error.says("line 3"), "{moment}: {error}");
     }
 }
 
 #[test]
-fn released_type_drops_no_part_of_a_story() {
-    for moment in ["fault: promote_cluster", "expect: {standby_leader: some}"] {
-        let error = Scenario::parse(&format!("{VALID}  - {{at_ms: 1, {moment}}}\n"));
-        assert!(error.expect_err(moment).says("only `surus sim --scenario`"));
-    }
+fn faults_of_steps_and_sites_round_trip() {
+    let text = format!(
+        "{VALID}  - {{at_ms: 11000, fault: promote_cluster}}\n  \
+         - {{at_ms: 12000, fault: {{fail_step: {{target: any, step: bootstrap.sealing}}}}}}\n  \
+         - {{at_ms: 13000, expect: {{standby_leader: some, states: {{n0: node.leading}}}}}}\n"
+    );
+    let one = parse(&text);
+    let two = parse(&one.text());
+    assert_eq!((one.plan, one.expects), (two.plan, two.expects));
 }
 
 #[test]
@@ -172,8 +170,8 @@ fn fault_without_an_effect_causes_a_warning() {
                 - {at_ms: 0, fault: {hang_step: {target: n0, step: bootstrap.sealing, ms: 7000}}}\n\
                 - {at_ms: 0, fault: promote_cluster}\n";
     let mut warnings = Vec::new();
-    let story = Story::parse(text, &mut warnings).expect("the scenario parses");
-    story.run(false, &mut warnings).expect("every promise holds");
+    let scenario = Scenario::parse(text, &mut warnings).expect("the scenario parses");
+    scenario.run(false, &mut warnings).expect("every promise holds");
     assert_eq!(warnings.len(), 2, "{warnings:?}");
     assert!(warnings[0].starts_with("line 6 column 3: the fault needs another site"));
     assert!(warnings[1].starts_with("replica_build.copying did not run on n0"));

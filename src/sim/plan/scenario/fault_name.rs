@@ -1,50 +1,40 @@
-//! Parses the `fault` of a story, which is a variant of either [`Fault`] or [`AddedFault`].
-//!
-//! An untagged enum would lose the position and the reason of an error, so this module chooses the
-//! enum by the fault's name.
+//! Parses the `fault` of a story. The error for an unknown name lists the current names in
+//! alphabetical order and refers to the manual, which the derived `Deserialize` cannot do.
 use std::fmt;
 
 use serde::Deserialize;
 use serde::de::value::{self, EnumAccessDeserializer, StrDeserializer};
-use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error, Visitor};
+use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, Visitor};
 use surus_pure::problem::{Problem, problem};
 
-use crate::fault::added::AddedFault;
 use crate::fault::{Fault, RENAMED};
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum StoryFault {
-    Released(Fault),
-    Added(AddedFault),
-}
+pub(super) struct NamedFault(pub Fault);
 
-impl<'de> Deserialize<'de> for StoryFault {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<StoryFault, D::Error> {
-        deserializer.deserialize_enum("Fault", variants_of::<Fault>(), StoryFaultVisitor)
+impl<'de> Deserialize<'de> for NamedFault {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<NamedFault, D::Error> {
+        deserializer.deserialize_enum("Fault", fault_names(), NamedFaultVisitor)
     }
 }
 
-struct StoryFaultVisitor;
+struct NamedFaultVisitor;
 
-impl<'de> Visitor<'de> for StoryFaultVisitor {
-    type Value = StoryFault;
+impl<'de> Visitor<'de> for NamedFaultVisitor {
+    type Value = NamedFault;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a fault")
     }
 
-    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<StoryFault, A::Error> {
+    fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<NamedFault, A::Error> {
         let (KnownName(name), fields) = data.variant()?;
         let variant = EnumAccessDeserializer::new(Variant { name: &name, fields });
-        if variants_of::<AddedFault>().contains(&name.as_str()) {
-            AddedFault::deserialize(variant).map(StoryFault::Added)
-        } else {
-            Fault::deserialize(variant).map(StoryFault::Released)
-        }
+        Fault::deserialize(variant).map(NamedFault)
     }
 }
 
-/// The name of a variant of one of the two enums.
+/// The name of a variant of [`Fault`].
 #[derive(Deserialize)]
 #[serde(try_from = "String")]
 struct KnownName(String);
@@ -53,7 +43,7 @@ impl TryFrom<String> for KnownName {
     type Error = Problem;
 
     fn try_from(name: String) -> Result<KnownName, Problem> {
-        let mut names = [variants_of::<Fault>(), variants_of::<AddedFault>()].concat();
+        let mut names = fault_names().to_vec();
         if names.contains(&name.as_str()) {
             return Ok(KnownName(name));
         }
@@ -82,10 +72,10 @@ impl<'de, F: serde::de::VariantAccess<'de>> EnumAccess<'de> for Variant<'_, F> {
     }
 }
 
-/// Returns the names that the derived `Deserialize` of an enum accepts, including aliases.
-fn variants_of<E: DeserializeOwned>() -> &'static [&'static str] {
+/// Returns the names that the derived `Deserialize` of [`Fault`] accepts, including aliases.
+fn fault_names() -> &'static [&'static str] {
     let mut names: &'static [&'static str] = &[];
-    E::deserialize(NameCollector(&mut names)).ok();
+    Fault::deserialize(NameCollector(&mut names)).ok();
     names
 }
 
