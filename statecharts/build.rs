@@ -2,31 +2,19 @@
 //!
 //! For every `statecharts/<id>.json`, this script writes `$OUT_DIR/<id>.rs`, which the flow's
 //! module includes. The file contains the enums `State`, `EventName`, `Guard`, `Action`, `Activity`
-//! and `Delay`, the type `Names` and the table `CHART`. The names in `added.txt` get enums of their
-//! own. Only names and data are generated, never logic. An invalid chart fails the build with an
-//! error message. `$OUT_DIR/built_in.rs` contains the JSON texts for `surus chart`.
+//! and `Delay`, the type `Names` and the table `CHART`. Only names and data are generated, never
+//! logic. An invalid chart fails the build with an error message. `$OUT_DIR/built_in.rs` contains
+//! the JSON texts for `surus chart`.
 #![expect(
     clippy::disallowed_macros,
     clippy::disallowed_methods,
     reason = "the ban on I/O in surus-pure is not meant for its build script"
 )]
-mod added;
-
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use added::Added;
 use surus_statechart::{Chart, Edge, StateRow, Text};
-
-/// Lines that `src/pure/machine/added/tests.rs` applies to `demote.json`, one of each kind.
-const EXAMPLE: [&str; 5] = [
-    "demote state writing_buffers checkpointing",
-    "demote guard is_planned",
-    "demote action note_position",
-    "demote activity write_buffers",
-    "demote delay checkpoint_timeout stop_timeout",
-];
 
 fn main() {
     let dir = PathBuf::from(variable("CARGO_MANIFEST_DIR")).join("../../statecharts");
@@ -34,27 +22,11 @@ fn main() {
     println!("cargo::rerun-if-changed={}", dir.display());
     let mut errors = vec![];
     let mut built_in = String::from("&[\n");
-    let in_list = |fault: String| format!("statecharts/added.txt: {fault}");
-    let (list, mut added) = (read(&dir.join("added.txt")), vec![]);
-    for line in list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        match added::parse(line) {
-            Ok(it) if dir.join(format!("{}.json", it.chart)).exists() => added.push(it),
-            Ok(it) => errors.push(in_list(format!("there is no chart `{}`", it.chart))),
-            Err(fault) => errors.push(in_list(fault)),
-        }
-    }
     for file in charts_in(&dir) {
         let json = read(&file);
         match checked(&file, &json) {
             Ok(chart) => {
-                let added: Vec<&Added> = added.iter().filter(|it| it.chart == chart.id).collect();
-                errors.extend(added::faults(&chart, &added).into_iter().map(in_list));
-                write(&out.join(format!("{}.rs", chart.id)), &code(&chart, &added));
-                if chart.id == "demote" {
-                    let example: Vec<Added> = EXAMPLE.into_iter().flat_map(added::parse).collect();
-                    let all: Vec<&Added> = example.iter().collect();
-                    write(&out.join("added_example.rs"), &code(&chart, &all));
-                }
+                write(&out.join(format!("{}.rs", chart.id)), &code(&chart));
                 let _ = writeln!(built_in, "({:?}, {json:?}),", chart.id);
             }
             Err(more) => errors.extend(more),
@@ -103,12 +75,21 @@ fn checked(file: &Path, json: &str) -> Result<Chart, Vec<String>> {
     Err(vec![sentence(&format!("the chart id `{}` does not match the file name", chart.id))])
 }
 
-fn code(chart: &Chart, added: &[&Added]) -> String {
+fn code(chart: &Chart) -> String {
     let mut code = format!("// From statecharts/{}.json, by statecharts/build.rs.\n\n", chart.id);
-    for kind in ["State", "EventName", "Guard", "Action", "Activity", "Delay"] {
-        names(&mut code, chart, kind, added);
+    let states = chart.states.iter().map(|row| (&*row.name, &*row.description));
+    names(&mut code, "State", states.collect());
+    for (kind, words) in [
+        ("EventName", &chart.events),
+        ("Guard", &chart.guards),
+        ("Action", &chart.actions),
+        ("Activity", &chart.activities),
+        ("Delay", &chart.delays),
+    ] {
+        let described =
+            words.iter().map(|name| (&**name, chart.sentence(name).unwrap_or_default()));
+        names(&mut code, kind, described.collect());
     }
-    added::code(&mut code, chart, added, pascal);
     code.push_str(
         "/// The chart's vocabulary.\n#[derive(Clone, Copy, Debug)]\npub struct Names;\n\n\
          impl crate::chart::Names for Names {\n\
@@ -120,52 +101,21 @@ fn code(chart: &Chart, added: &[&Added]) -> String {
     code
 }
 
-/// Generates one enum, with a variant for each name that is not added.
-///
-/// `ALL` has the same order as the table. An added state or delay appears there as the released
-/// variant to which it is mapped. `ALL`, `at` and `text` omit the other added names.
-fn names(code: &mut String, chart: &Chart, kind: &str, added: &[&Added]) {
+/// Generates one enum from names and their descriptions, which are in the order of the table.
+fn names(code: &mut String, kind: &str, described: Vec<(&str, &str)>) {
     let _ = write!(
         code,
         "/// `{kind}` in the chart.\n#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, \
          Hash, serde::Serialize, serde::Deserialize)]\npub enum {kind} {{\n"
     );
-    let (mut all, mut indexes, mut variants) = (String::new(), vec![], String::new());
-    let mut has_gaps = false;
-    for (place, name) in added::names_of(chart, kind).iter().enumerate() {
-        let variant = match added::find(added, kind, name).map(|it| it.released) {
-            Some(Some(released)) => pascal(released),
-            Some(None) => {
-                has_gaps = true;
-                continue;
-            }
-            None => {
-                let doc = match kind {
-                    "State" => &*chart.states[place].description,
-                    _ => chart.sentence(name).unwrap_or_default(),
-                };
-                let variant = pascal(name);
-                let _ = writeln!(code, "#[doc = {doc:?}]\n#[serde(rename = {name:?})]\n{variant},");
-                let _ = writeln!(variants, "{place} => {kind}::{variant},");
-                indexes.push(place);
-                variant
-            }
-        };
+    let mut all = String::new();
+    for (name, doc) in described {
+        let variant = pascal(name);
+        let _ = writeln!(code, "#[doc = {doc:?}]\n#[serde(rename = {name:?})]\n{variant},");
         let _ = write!(all, "({kind}::{variant}, {name:?}), ");
     }
     // An enum without variants cannot be cast to an integer.
-    let mut index = match indexes.is_empty() {
-        true => String::new(),
-        false => format!("fn index(self) -> usize {{\n{indexes:?}[self as usize]\n}}\n"),
-    };
-    if has_gaps && !indexes.is_empty() {
-        let _ = write!(
-            index,
-            "fn text(self) -> &'static str {{\nSelf::ALL[self as usize].1\n}}\n\
-             fn at(index: usize) -> Self {{\nmatch index {{\n{variants}\
-             _ => panic!(\"the name at {{index}} is not in this enum\"),\n}}\n}}\n"
-        );
-    }
+    let index = if all.is_empty() { "" } else { "fn index(self) -> usize {\nself as usize\n}\n" };
     let _ = write!(
         code,
         "}}\n\nimpl crate::chart::Name for {kind} {{\n\

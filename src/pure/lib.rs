@@ -25,6 +25,7 @@ pub mod problem;
 pub mod random;
 pub mod replay;
 pub mod shared;
+mod stored;
 pub mod stuck_pods;
 pub mod suspension;
 pub mod view;

@@ -1,24 +1,23 @@
 //! The operations that a node can perform on its environment, and their reports.
 //!
 //! An operation is plain data. A flow never imports another flow, but runs it through
-//! [`Operation::Run`] with a [`FlowInput`]. `Operation` is released and cannot get a variant, so a
-//! new operation is a variant of [`WorkUnit`].
+//! [`Operation::Run`] with a [`FlowInput`].
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Millis;
 use super::cluster::pooler::Drain;
 use super::cluster::state::command::Command;
+use super::cluster::state::log_entry::LogEntry;
 use super::postgres::wal::lsn::Lsn;
+use super::problem::Problem;
 
 mod cutover_work;
 mod flow_input;
 mod report;
-mod work;
 
-pub use cutover_work::CutoverWork;
+pub use cutover_work::{Assignment, CutoverWork, Part};
 pub use flow_input::{BUILT_IN_DELTA, FlowInput, Method, ReinitOptions, RejoinRules, Release};
 pub use report::{Inspection, Ran, Report, StartFault};
-pub use work::WorkUnit;
 
 /// The timeout in ms for [`Operation::GiveUpVote`]. The arbiter may be lost meanwhile, and an
 /// election takes up to 5 s. A node that stops as a voter may cost the cluster its majority.
@@ -203,6 +202,19 @@ pub enum Operation {
         /// The error of the last attempt.
         obstacle: String,
     },
+    /// Like [`Operation::Propose`], for any entry.
+    ProposeEntry { entry: LogEntry },
+    /// Runs a step of this node's part in a restore or major upgrade.
+    Cutover { step: CutoverWork, assignment: Box<Assignment> },
+    /// Writes checkpoints or a restartpoint while PostgreSQL serves clients, so that the following
+    /// shutdown is short. Does nothing if they have run in the background, or if the stop is
+    /// urgent. A failed checkpoint is not an error.
+    WriteBuffers,
+    /// Waits until a stopped member can be compared with the source, which is at once unless the
+    /// source is the leader. It has no effect and never fails.
+    AwaitLeader { source: Source },
+    /// Fails without an effect, because the flow lacks the knowledge that the activity needs.
+    Fail { problem: Problem },
 }
 
 /// The role in which PostgreSQL is started.

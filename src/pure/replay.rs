@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::config::redact::HIDDEN;
 use super::flow::any;
 use super::machine::{Flow, FollowsSituation, Input, Machine, Record};
+use super::stored;
 
 pub mod history;
 
@@ -73,9 +74,9 @@ fn replay_as<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Replay, R
     if recorded.from.is_none() {
         return Ok(Replay { outcome: Outcome::Began, guards: vec![], other_chart: false });
     }
-    let input = after.get("input").filter(|input| !input.is_null());
+    let input = stored::journal::input_of(after);
     let input = input.ok_or_else(|| unknown("the record was written without its input".into()))?;
-    let input: Input<F> = read("the input", input)?;
+    let input: Input<F> = read("the input", &input)?;
     let before = before.ok_or_else(|| unknown("the preceding record is not available".into()))?;
     let before: Record<F> = read("the preceding record", before)?;
     if before.seq + 1 != recorded.seq || recorded.from.as_ref() != Some(&before.to) {

@@ -2,21 +2,16 @@
 //! real operations must satisfy it, because no simulation can detect a difference between them.
 use surus_pure::cluster::cutover::{Job, Restore, Upgrade};
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::node::cutover_part::{Assignment, Part};
-use surus_pure::operation::{CutoverWork, WorkUnit};
 use surus_pure::operation::{
-    Inspection, Operation, Report, StartAs, StartFault, StopMode, WipePermission,
+    Assignment, CutoverWork, Inspection, Operation, Part, Report, StartAs, StartFault, StopMode,
+    WipePermission,
 };
 use surus_pure::problem::Problem;
 
 /// One node without flows that holds the lease. Its data directory is initially empty.
 pub trait Site {
-    /// Runs one unit of work to completion.
-    async fn run(&mut self, work: WorkUnit) -> Result<Report, Problem>;
-
-    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
-        self.run(WorkUnit::Operation(operation)).await
-    }
+    /// Runs one operation to completion.
+    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem>;
 
     /// Returns the epoch of the lease.
     fn epoch(&self) -> u64;
@@ -189,7 +184,7 @@ async fn cutover(node: &mut impl Site, step: CutoverWork, job: Job) -> bool {
         drain: None,
         methods: Vec::new(),
     };
-    let result = node.run(WorkUnit::Cutover(step, Box::new(part))).await;
+    let result = node.execute(Operation::Cutover { step, assignment: Box::new(part) }).await;
     result.inspect_err(|problem| eprintln!("{step:?}: {problem}")).is_ok()
 }
 

@@ -13,8 +13,7 @@ use surus_host::operations::inspect;
 use surus_host::os::account::Account;
 use surus_host::postgres::Server;
 use surus_host::postgres::datadir::remove::make_data_dir;
-use surus_pure::operation::Report;
-use surus_pure::operation::WorkUnit;
+use surus_pure::operation::{Operation, Report};
 use surus_pure::problem::Problem;
 
 use crate::contract::{Site, check_contract};
@@ -76,12 +75,12 @@ impl Drop for RealNode {
 }
 
 impl Site for RealNode {
-    async fn run(&mut self, unit: WorkUnit) -> Result<Report, Problem> {
+    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
         let started = Instant::now();
         loop {
-            eprintln!("{unit:?}"); // printed if the contract is violated
+            eprintln!("{operation:?}"); // printed if the contract is violated
             // Box this large future, because a debug build keeps a stack copy for each operation.
-            let work = Box::pin(surus_host::operations::run(self.0.clone(), unit.clone()));
+            let work = Box::pin(surus_host::operations::execute(self.0.clone(), operation.clone()));
             let done = tokio::time::timeout(LONG, work).await;
             let done = done.map_err(|_| String::from("the operation timed out"))?;
             // On a busy machine an operation can exceed Surus's timeouts. The flows also retry in

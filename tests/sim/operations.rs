@@ -1,6 +1,6 @@
 //! Checks the simulated operations against the same contract as the real operations.
+use surus_pure::operation::Operation;
 use surus_pure::operation::Report;
-use surus_pure::operation::WorkUnit;
 use surus_pure::problem::Problem;
 use surus_sim::engine::world::World;
 use surus_sim::plan::Plan;
@@ -23,8 +23,8 @@ impl Simulated {
 }
 
 impl Site for Simulated {
-    async fn run(&mut self, work: WorkUnit) -> Result<Report, Problem> {
-        surus_sim::operations::run(&mut self.0, 0, work)
+    async fn execute(&mut self, operation: Operation) -> Result<Report, Problem> {
+        surus_sim::operations::execute(&mut self.0, 0, operation)
     }
 
     fn epoch(&self) -> u64 {

@@ -43,7 +43,6 @@ const PURE: Rows = &[
     ("cluster/cutover/change", "postgres config shared patroni/format/strip_output"),
     ("cluster/standby_cluster/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),
-    ("operation/work", "cluster node/cutover_part"),
     ("machine", "chart operation postgres cluster"),
     ("machine/any", "chart operation node cluster"),
     ("machine/stack", "chart operation flow cluster node/cutover_part"),
@@ -86,7 +85,7 @@ const PURE: Rows = &[
     ("dump", "postgres cluster config view patroni why replay"),
     ("doctor", "postgres cluster config view patroni why watchdog"),
     ("doctor/restored_config", "adoption"),
-    ("replay", "flow machine config/redact"),
+    ("replay", "flow machine config/redact stored"),
     ("web_view", "chart machine flow cluster config view patroni why dump doctor replay"),
 ];
 
@@ -308,7 +307,6 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("statvfs", "host/os/disk_space", "use `DiskSpace::of`"),
     ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
     ("state_additions", "pure/cluster/failover/timelines pure/cluster/state", USE_ACCESSOR),
-    ("cutover_work", "pure/operation pure/machine/stack/root", "execute `directives` instead"),
 ];
 const USE_ACCESSOR: &str = "use the functions `of` and `of_mut` of its type";
 const USE_FRAME: &str = "run flows through `Frame`, so that daemon and simulator share its rules";

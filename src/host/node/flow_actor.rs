@@ -35,12 +35,10 @@ use surus_pure::flow::node::State;
 use surus_pure::machine::Flow as _;
 use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
-use surus_pure::machine::stack::{
-    ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
-};
+use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Outcome, postponement};
 use surus_pure::node::running_flows::{Surroundings, retry_schedule, start_budget};
 use surus_pure::node::situation::Situation;
-use surus_pure::operation::{FlowInput, Operation, Report, StopMode, WorkUnit};
+use surus_pure::operation::{FlowInput, Operation, Report, StopMode};
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
@@ -68,7 +66,7 @@ pub type OnEnd = Box<dyn FnOnce(Result<Report, Problem>)>;
 
 pub struct FlowActor {
     frame: Frame,
-    first: Vec<Order>,
+    first: Vec<Directive>,
     context: Rc<NodeContext>,
     work: Vec<SpawnHandle>,
     child: Option<Addr<FlowActor>>,
@@ -120,7 +118,7 @@ impl FlowActor {
         context: Rc<NodeContext>,
         log: Rc<RefCell<FlowLog>>,
         on_end: OnEnd,
-        begin: impl FnOnce(&mut Ledger<'_>) -> io::Result<(Frame, Vec<Order>)>,
+        begin: impl FnOnce(&mut Ledger<'_>) -> io::Result<(Frame, Vec<Directive>)>,
     ) -> FlowActor {
         let mut ledger = Ledger { context: &context, written: Vec::new() };
         let (frame, first) = begin(&mut ledger).unwrap_or_else(|error| exit_on_write_error(&error));
@@ -210,7 +208,7 @@ impl FlowActor {
             context.report_failure(SERVICE, failure);
         }
         self.last_failure = failure.clone().or(self.last_failure.take());
-        let directives = self.scheduled(std::mem::take(&mut moved.orders));
+        let directives = self.scheduled(std::mem::take(&mut moved.directives));
         self.log_failure(&moved, &directives, failure.is_some());
         for (entry, recorded) in ledger.written {
             self.record_transition(entry, recorded, failure.as_deref().unwrap_or_default());
@@ -256,8 +254,7 @@ impl FlowActor {
     }
 
     /// Returns the directives of a step, with the delays that earlier failures call for.
-    fn scheduled(&mut self, orders: Vec<Order>) -> Vec<Directive> {
-        let mut all = directives(&mut self.frame, orders);
+    fn scheduled(&mut self, mut all: Vec<Directive>) -> Vec<Directive> {
         let flows = &mut self.context.flows.borrow_mut();
         retry_schedule(flows).apply(self.frame.machine(), &mut all, clock::now());
         all
@@ -277,7 +274,7 @@ impl FlowActor {
                 Directive::RunFlow { visit, input, child_of } => {
                     self.run(visit, input, child_of, ctx);
                 }
-                Directive::Begin { visit, work } => self.begin(visit, work, ctx),
+                Directive::Begin { visit, operation } => self.begin(visit, operation, ctx),
                 Directive::Wake { visit, delay, after } => {
                     self.wake((visit, delay), (after, after), ctx)
                 }
@@ -323,14 +320,12 @@ impl FlowActor {
         }
     }
 
-    fn begin(&mut self, visit: u64, mut work: WorkUnit, ctx: &mut Context<Self>) {
+    fn begin(&mut self, visit: u64, mut operation: Operation, ctx: &mut Context<Self>) {
         if let Some(section) = &self.context.config().bootstrap {
-            update_proposal(self.frame.machine(), section, &mut work);
+            update_proposal(self.frame.machine(), section, &mut operation);
         }
-        if let Some(operation) = work.operation() {
-            self.log.borrow_mut().operation_started(&self.context, operation);
-        }
-        let execution = operations::run(self.context.clone(), work);
+        self.log.borrow_mut().operation_started(&self.context, &operation);
+        let execution = operations::execute(self.context.clone(), operation);
         let work = ctx.spawn(execution.into_actor(self).map(move |result, actor, ctx| {
             actor.answer(Answer::of(visit, result), ctx);
         }));
@@ -441,8 +436,8 @@ impl Actor for FlowActor {
     type Context = Context<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        let orders = std::mem::take(&mut self.first);
-        let directives = self.scheduled(orders);
+        let first = std::mem::take(&mut self.first);
+        let directives = self.scheduled(first);
         self.execute(directives, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();

@@ -12,7 +12,7 @@ use futures_util::future::LocalBoxFuture;
 use surus_pure::cluster::cutover::{Change, Job, Step};
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::state::log_entry::LogEntry;
-use surus_pure::node::cutover_part::Assignment;
+use surus_pure::operation::Assignment;
 use surus_pure::operation::{CutoverWork as Work, Report};
 use surus_pure::problem::{Problem, problem};
 

@@ -32,7 +32,7 @@ use start_stop::start;
 
 use crate::node::NodeContext;
 use crate::operations::bootstrap::retry::{Needs, with_retry};
-use surus_pure::operation::{Operation as Op, Report, StartAs, WorkUnit};
+use surus_pure::operation::{Operation as Op, Report, StartAs};
 use surus_pure::problem::Problem;
 
 type Running<'a> = LocalBoxFuture<'a, Result<Report, Problem>>;
@@ -42,29 +42,10 @@ type Running<'a> = LocalBoxFuture<'a, Result<Report, Problem>>;
 /// # Errors
 /// Returns a message for operators that describes the failure and, if there is one, the remedy.
 pub async fn execute(context: Rc<NodeContext>, operation: Op) -> Result<Report, Problem> {
-    run(context, WorkUnit::Operation(operation)).await
-}
-
-/// Like [`execute`], for any unit of work.
-pub async fn run(context: Rc<NodeContext>, work: WorkUnit) -> Result<Report, Problem> {
-    begin(&context, &Mode::of(&context), work).await
-}
-
-/// Creates the future of the work on the heap. Awaiting all operations in one function would give
-/// it a stack frame of several hundred kilobytes in an unoptimized build.
-fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, work: WorkUnit) -> Running<'a> {
-    match work {
-        WorkUnit::Operation(operation) => match mode {
-            Mode::Member => begin_operation(node, mode, operation),
-            Mode::Restore { .. } => begin_in_restore(node, mode, operation),
-        },
-        WorkUnit::Propose(entry) => Box::pin(propose::propose_entry(node, entry)),
-        WorkUnit::Cutover(step, part) => {
-            Box::pin(async move { cutover::execute(node, mode, step, &part).await })
-        }
-        WorkUnit::WriteBuffers => Box::pin(start_stop::write_buffers(node)),
-        WorkUnit::AwaitLeader(source) => Box::pin(rewind::await_leader(node, source)),
-        WorkUnit::Fail(problem) => Box::pin(async { Err(problem) }),
+    let mode = Mode::of(&context);
+    match mode {
+        Mode::Member => begin(&context, &mode, operation).await,
+        Mode::Restore { .. } => begin_in_restore(&context, &mode, operation).await,
     }
 }
 
@@ -92,11 +73,13 @@ fn begin_in_restore<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op
         Op::RunPostBootstrap => watched(Box::pin(post_bootstrap(node, mode))),
         Op::SealCluster => Box::pin(async { Ok(Report::Done) }),
         Op::AwaitRepair { obstacle, .. } => Box::pin(async { Err(obstacle.into()) }),
-        operation => begin_operation(node, mode, operation),
+        operation => begin(node, mode, operation),
     }
 }
 
-fn begin_operation<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Running<'a> {
+/// Creates the future of the operation on the heap. Awaiting all operations in one function would
+/// give it a stack frame of several hundred kilobytes in an unoptimized build.
+fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Running<'a> {
     match operation {
         Op::InspectNode => Box::pin(inspect::inspect(node)),
         Op::ClearDataDirectory { permission } => Box::pin(data_directory::clear(node, permission)),
@@ -137,6 +120,7 @@ fn begin_operation<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op)
         Op::StartPostgres { start_as } => Box::pin(start(node, start_as)),
         Op::StopPostgres { mode } => Box::pin(start_stop::stop(node, mode)),
         Op::Checkpoint => Box::pin(start_stop::checkpoint(node)),
+        Op::WriteBuffers => Box::pin(start_stop::write_buffers(node)),
         Op::HoldClients { drain } => Box::pin(pooler::hold_clients(node, drain)),
         Op::ShipWal { timeline, lsn } => Box::pin(start_stop::ship_wal(node, timeline, lsn)),
 
@@ -149,6 +133,7 @@ fn begin_operation<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op)
         Op::VerifyCopy { system_identifier: id } => Box::pin(replica::verify_copy(node, id)),
         Op::WatchReplay => Box::pin(replica::watch_replay(node)),
         Op::ExamineCopy => Box::pin(replica::examine_copy(node)),
+        Op::AwaitLeader { source } => Box::pin(rewind::await_leader(node, source)),
         Op::CheckDivergence { source } => Box::pin(rewind::check_divergence(node, source)),
         Op::Rewind { source } => Box::pin(pg_rewind::rewind(node, source)),
         Op::PointUpstream { source } => Box::pin(standby::point_upstream(node, source)),
@@ -169,6 +154,11 @@ fn begin_operation<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op)
         Op::AwaitReady { member, checkpoint } => {
             Box::pin(async move { propose::await_ready(node, member.as_deref(), checkpoint).await })
         }
+        Op::ProposeEntry { entry } => Box::pin(propose::propose_entry(node, entry)),
+        Op::Cutover { step, assignment } => {
+            Box::pin(async move { cutover::execute(node, mode, step, &assignment).await })
+        }
+        Op::Fail { problem } => Box::pin(async { Err(problem) }),
         Op::Run(_) => Box::pin(async { Err("a flow can be run only by its actor".into()) }),
     }
 }

@@ -258,8 +258,9 @@ pub fn resume(flow: &str, record: Value) -> Option<StartedMachine> {
 
 /// Returns true if the node flow is stopping or has stopped because the daemon was asked to stop.
 pub fn is_stopping(node: &dyn AnyMachine) -> bool {
+    use State::{FailingOverAtStop, GivingUpVote, ShuttingDown, Stopped};
     let state = State::from_text(node.state());
-    matches!(state, Some(State::ShuttingDown | State::GivingUpVote | State::Stopped))
+    matches!(state, Some(ShuttingDown | FailingOverAtStop | GivingUpVote | Stopped))
 }
 
 #[cfg(test)]

@@ -150,8 +150,6 @@ impl Flow for Bootstrap {
     type Event = Event;
     const ID: &'static str = "bootstrap";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match *event {}
     }

@@ -95,8 +95,6 @@ impl Flow for ClusterInit {
     type Event = Event;
     const ID: &'static str = "cluster_init";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match *event {}
     }

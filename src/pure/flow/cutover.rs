@@ -15,10 +15,10 @@ use crate::cluster::state::Status;
 use crate::cluster::state::log_entry::LogEntry;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input, describe_timeout};
-use crate::node::cutover_part::{Assignment, Cue, Part};
+use crate::node::cutover_part::Cue;
 use crate::operation::{
-    CutoverWork, FlowInput, Operation, REINITIALIZE, ReinitOptions, Release, Report, Source,
-    StartAs, StopMode, WipePermission, WorkUnit,
+    Assignment, CutoverWork, FlowInput, Operation, Part, REINITIALIZE, ReinitOptions, Release,
+    Report, Source, StartAs, StopMode, WipePermission,
 };
 
 include!(concat!(env!("OUT_DIR"), "/cutover.rs"));
@@ -146,24 +146,9 @@ impl Cutover {
         Step::Failed { problem }
     }
 
-    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
-        let step = |work| self.cue.assignment.clone().map(|part| WorkUnit::Cutover(work, part));
-        let work = match activity {
-            AddedActivity::RecordChange => {
-                self.change.clone().map(|change| WorkUnit::Propose(LogEntry::Cutover(change)))
-            }
-            AddedActivity::CheckRestore => step(CutoverWork::CheckRestore),
-            AddedActivity::SetAside => step(CutoverWork::SetAside),
-            AddedActivity::Announce => step(CutoverWork::Announce),
-            AddedActivity::StartIsolated => step(CutoverWork::StartIsolated),
-            AddedActivity::Release => step(CutoverWork::Release),
-            AddedActivity::Park => step(CutoverWork::Park),
-            AddedActivity::WatchParked => step(CutoverWork::WatchParked),
-            AddedActivity::Convert => step(CutoverWork::Convert),
-            AddedActivity::Install => step(CutoverWork::Install),
-            AddedActivity::MoveBack => step(CutoverWork::MoveBack),
-        };
-        work.unwrap_or_else(|| WorkUnit::Fail("this member has no part in a cutover".into()))
+    fn step(&self, step: CutoverWork) -> Operation {
+        let assignment = self.cue.assignment.clone();
+        assignment.map_or_else(no_part, |assignment| Operation::Cutover { step, assignment })
     }
 
     fn build(&self) -> FlowInput {
@@ -175,6 +160,10 @@ impl Cutover {
             creates: false,
         }
     }
+}
+
+fn no_part() -> Operation {
+    Operation::Fail { problem: "this member has no part in a cutover".into() }
 }
 
 impl Implementation<Names, Input<Cutover>> for Cutover {
@@ -223,8 +212,6 @@ impl Flow for Cutover {
     type Event = Event;
     const ID: &'static str = "cutover";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,
@@ -267,6 +254,19 @@ impl Flow for Cutover {
             Activity::WatchReplay => Operation::WatchReplay,
             Activity::GiveUpVote => Operation::GiveUpVote,
             Activity::InspectNode => Operation::InspectNode,
+            Activity::RecordChange => self.change.clone().map_or_else(no_part, |change| {
+                Operation::ProposeEntry { entry: LogEntry::Cutover(change) }
+            }),
+            Activity::CheckRestore => self.step(CutoverWork::CheckRestore),
+            Activity::SetAside => self.step(CutoverWork::SetAside),
+            Activity::Announce => self.step(CutoverWork::Announce),
+            Activity::StartIsolated => self.step(CutoverWork::StartIsolated),
+            Activity::Release => self.step(CutoverWork::Release),
+            Activity::Park => self.step(CutoverWork::Park),
+            Activity::WatchParked => self.step(CutoverWork::WatchParked),
+            Activity::Convert => self.step(CutoverWork::Convert),
+            Activity::Install => self.step(CutoverWork::Install),
+            Activity::MoveBack => self.step(CutoverWork::MoveBack),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::cluster::state::Status;
 use crate::cluster::state::command::Command;
 use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::machine::{Flow, FollowsSituation, Input};
-use crate::operation::{Operation, Release, Report, StopMode, WorkUnit};
+use crate::operation::{Operation, Release, Report, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/demote.rs"));
 
@@ -41,24 +41,6 @@ impl Demote {
     pub fn new(mode: StopMode, release: Option<Release>, stop_ms: Millis) -> Demote {
         Demote { mode, release, shutdown: None, hands_over: None, stop_ms, drain: None }
     }
-
-    fn allows_added(&self, guard: AddedGuard, _input: &Input<Self>) -> bool {
-        match guard {
-            AddedGuard::IsPlanned => self.mode == StopMode::Fast,
-        }
-    }
-
-    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
-        match activity {
-            AddedActivity::WriteBuffers => WorkUnit::WriteBuffers,
-        }
-    }
-
-    fn added_delay(&self, delay: AddedDelay) -> Millis {
-        match delay {
-            AddedDelay::CheckpointTimeout => CHECKPOINT_STANDSTILL_MS,
-        }
-    }
 }
 
 /// This flow has no events. Only its operations and delays advance it.
@@ -68,6 +50,7 @@ pub enum Event {}
 impl Implementation<Names, Input<Demote>> for Demote {
     fn allows(&self, guard: Guard, _input: &Input<Self>) -> bool {
         match guard {
+            Guard::IsPlanned => self.mode == StopMode::Fast,
             Guard::HasPoolers => self.drain.is_some(),
             Guard::GivesLeaseBack => self.release.is_some(),
             Guard::HandsClusterOver => self.hands_over.is_some(),
@@ -90,14 +73,13 @@ impl Flow for Demote {
     type Event = Event;
     const ID: &'static str = "demote";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match *event {}
     }
 
     fn operation(&self, activity: Activity) -> Operation {
         match activity {
+            Activity::WriteBuffers => Operation::WriteBuffers,
             Activity::HoldClients => {
                 Operation::HoldClients { drain: self.drain.unwrap_or_default() }
             }
@@ -136,6 +118,7 @@ impl Flow for Demote {
 
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
+            Delay::CheckpointTimeout => CHECKPOINT_STANDSTILL_MS,
             Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::StopTimeout => self.stop_ms.saturating_add(15_000).max(60_000),
             Delay::GuardTimeout => 10_000,
@@ -163,8 +146,8 @@ mod tests {
                 State::Stopping,
                 State::Demoted,
             ),
-            (Demote { release, ..plain.clone() }, State::Checkpointing, State::Releasing),
-            (Demote { hands_over: Some(4), ..plain }, State::Checkpointing, State::Shipping),
+            (Demote { release, ..plain.clone() }, State::WritingBuffers, State::Releasing),
+            (Demote { hands_over: Some(4), ..plain }, State::WritingBuffers, State::Shipping),
         ] {
             let (machine, step) = Machine::start(flow);
             assert_eq!(machine.state(), first);
@@ -185,7 +168,7 @@ mod tests {
         let drain = Some(Drain::default());
         let (mut machine, _) =
             Machine::start(Demote { drain, ..Demote::new(StopMode::Fast, None, 0) });
-        assert_eq!(machine.added_work(), Some(WorkUnit::WriteBuffers));
+        assert_eq!(machine.activity(), Some(Activity::WriteBuffers));
         let visit = machine.visit();
         machine.handle(Input::Done { visit, report: Report::Done });
         assert_eq!(machine.state(), State::Holding);

@@ -16,7 +16,7 @@ use crate::node::assess::Own;
 use crate::node::situation::Situation;
 use crate::operation::{
     Inspection, Operation, ReinitOptions, RejoinRules, Remote, Report, Source, VOTE_MS_MAX,
-    WipePermission, WorkUnit,
+    WipePermission,
 };
 
 mod actions;
@@ -130,44 +130,6 @@ impl Node {
         matches!(self.inspection.data, DataDirectory::Present { was_primary: false, .. })
     }
 
-    fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
-        match guard {
-            AddedGuard::FailoverEndsWait => {
-                situation(input).is_some_and(guards::failover_ends_wait)
-            }
-            AddedGuard::FailoverReplacesHandOver => {
-                situation(input).is_some_and(|it| guards::failover_replaces_hand_over(self, it))
-            }
-            AddedGuard::ExitedBeforeHandOver => situation(input).is_some_and(|it| {
-                !it.local.postmaster_alive && evaluate_guard(self, Guard::HandOverIsDue, it)
-            }),
-            AddedGuard::IsStandby => self.is_standby(),
-            AddedGuard::WasRestartedAsStandby => {
-                situation(input).is_some_and(|it| guards::was_restarted_as_standby(self, it))
-            }
-            AddedGuard::SourceIsOutdated => {
-                situation(input).is_some_and(|it| guards::source_is_outdated(self, it))
-            }
-        }
-    }
-
-    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
-        match activity {
-            AddedActivity::RunFailoverFlow => WorkUnit::Operation(activities::failover(self)),
-            AddedActivity::AwaitLeader => {
-                WorkUnit::AwaitLeader(self.upstream.clone().unwrap_or_default())
-            }
-        }
-    }
-
-    fn added_delay(&self, delay: AddedDelay) -> Millis {
-        match delay {
-            // An ordinary promotion ends within this time, and so does the wait for a first report.
-            AddedDelay::LeaderDelay if self.is_standby() => 5_000,
-            AddedDelay::LeaderDelay => self.delay(Delay::LookAgainDelay),
-        }
-    }
-
     fn take_situation(&mut self, s: &Situation) {
         self.rules = s.policy.rejoin.clone();
         self.pre_promote = s.policy.pre_promote;
@@ -200,6 +162,7 @@ impl Implementation<Names, Input<Node>> for Node {
                 Guard::PromotionWasDeclined,
                 Input::Done { report: Report::Ended { state, .. }, .. },
             ) => state == "declined",
+            (Guard::IsStandby, _) => self.is_standby(),
             _ => situation(input).is_some_and(|s| evaluate_guard(self, guard, s)),
         }
     }
@@ -217,8 +180,6 @@ impl Flow for Node {
     type Event = Event;
     const ID: &'static str = "node";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,
@@ -234,7 +195,9 @@ impl Flow for Node {
         match delay {
             Delay::InspectTimeout => 60_000,
             Delay::RetryDelay => 2_000,
-            Delay::LookAgainDelay => 30_000,
+            // An ordinary promotion ends within this time, and so does the wait for a first report.
+            Delay::LeaderDelay if self.is_standby() => 5_000,
+            Delay::LeaderDelay | Delay::LookAgainDelay => 30_000,
             Delay::StartTimeout => 300_000,
             Delay::StandByDelay | Delay::DetachTimeout => 10_000,
             Delay::CompareTimeout => 30_000,

@@ -83,8 +83,6 @@ impl Flow for Promote {
     type Event = Event;
     const ID: &'static str = "promote";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match *event {}
     }

@@ -56,8 +56,6 @@ impl Flow for Rejoin {
     type Event = Event;
     const ID: &'static str = "rejoin";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match *event {}
     }

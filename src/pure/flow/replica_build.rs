@@ -281,8 +281,6 @@ impl Flow for ReplicaBuild {
     type Event = Event;
     const ID: &'static str = "replica_build";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match event {
             Event::TopologyChanged { .. } => EventName::TopologyChanged,

@@ -8,7 +8,7 @@ use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::cluster::sync::LEAVE_MS;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
-use crate::operation::{Operation, StartAs, StopMode, WorkUnit};
+use crate::operation::{Operation, StartAs, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/restart.rs"));
 
@@ -83,26 +83,12 @@ impl Restart {
     fn is_primary(&self) -> bool {
         matches!(self.start_as, StartAs::Primary { .. })
     }
-
-    fn added_work(&self, activity: AddedActivity) -> WorkUnit {
-        match activity {
-            AddedActivity::WriteBuffers => WorkUnit::WriteBuffers,
-        }
-    }
-
-    fn added_delay(&self, delay: AddedDelay) -> Millis {
-        match delay {
-            AddedDelay::CheckpointTimeout => CHECKPOINT_STANDSTILL_MS,
-        }
-    }
 }
 
 impl Flow for Restart {
     type Names = Names;
     type Event = Event;
     const ID: &'static str = "restart";
-
-    added_handlers!();
 
     fn name(event: &Event) -> EventName {
         match event {
@@ -112,6 +98,7 @@ impl Flow for Restart {
 
     fn operation(&self, activity: Activity) -> Operation {
         match activity {
+            Activity::WriteBuffers => Operation::WriteBuffers,
             Activity::HoldClients => {
                 Operation::HoldClients { drain: self.drain.unwrap_or_default() }
             }
@@ -129,6 +116,7 @@ impl Flow for Restart {
 
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
+            Delay::CheckpointTimeout => CHECKPOINT_STANDSTILL_MS,
             Delay::HoldTimeout => Drain::delay_ms(self.drain),
             Delay::LeaveDelay => LEAVE_MS,
             Delay::StopTimeout => self.stop_ms.saturating_add(15_000).max(120_000),
@@ -192,7 +180,7 @@ mod tests {
     fn standby_leaves_synchronous_set_before_stopping() {
         let start = |start_as| {
             let (mut machine, _) = Machine::start(Restart::new(start_as, false, 0));
-            assert_eq!(machine.added_work(), Some(WorkUnit::WriteBuffers));
+            assert_eq!(machine.activity(), Some(Activity::WriteBuffers));
             let visit = machine.visit();
             machine.handle(Input::Done { visit, report: crate::operation::Report::Done });
             machine

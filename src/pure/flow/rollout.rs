@@ -96,8 +96,6 @@ impl Flow for Rollout {
     type Event = Event;
     const ID: &'static str = "rollout";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,

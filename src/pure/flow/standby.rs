@@ -250,8 +250,6 @@ impl Flow for Standby {
     type Event = Event;
     const ID: &'static str = "standby";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match event.kind {
             EventKind::ServerObserved => EventName::ServerObserved,

@@ -45,22 +45,12 @@ impl StandbyLeader {
         StandbyLeader { epoch, remote, hand_over: None, timeline: 0, config_version: 0 }
     }
 
-    fn allows_added(&self, guard: AddedGuard, input: &Input<Self>) -> bool {
-        let Input::Event(Event::SituationChanged(s)) = input else { return false };
-        // The chart tries this guard before those of the enclosing state, which must not starve.
-        let is_urgent = [
-            Guard::NoLongerLeads,
-            Guard::PromotionIsDue,
-            Guard::RemoteChanged,
-            Guard::RemoteIsForeign,
-        ]
-        .into_iter()
-        .any(|guard| self.evaluate_guard(guard, s));
-        match guard {
-            AddedGuard::GuardIsArmed => {
-                s.local.armed.is_some() && !is_urgent && s.hand_over.is_none()
-            }
-        }
+    /// Returns true if a transition of the state `serving` applies. The chart tries the guards of
+    /// a child state first, so those must yield.
+    fn is_parent_due(&self, s: &Situation) -> bool {
+        use Guard::{NoLongerLeads, PromotionIsDue, RemoteChanged, RemoteIsForeign};
+        let guards = [NoLongerLeads, PromotionIsDue, RemoteChanged, RemoteIsForeign];
+        s.hand_over.is_some() || guards.into_iter().any(|guard| self.evaluate_guard(guard, s))
     }
 
     fn evaluate_guard(&self, guard: Guard, s: &Situation) -> bool {
@@ -82,6 +72,7 @@ impl StandbyLeader {
             Guard::ArchiveIsAll => same && self.remote.source.is_none(),
             Guard::IsBehindRemote => same && s.standby.behind_remote,
             Guard::IsBackOnCourse => !s.standby.behind_remote,
+            Guard::GuardIsArmed => s.local.armed.is_some() && !self.is_parent_due(s),
             Guard::PostmasterIsGone => !s.local.postmaster_alive,
             Guard::HasDiverged => false, // evaluated from a report below
         }
@@ -118,8 +109,6 @@ impl Flow for StandbyLeader {
     type Names = Names;
     type Event = Event;
     const ID: &'static str = "standby_leader";
-
-    added_handlers!();
 
     fn name(event: &Event) -> EventName {
         match event {

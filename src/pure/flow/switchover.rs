@@ -75,8 +75,6 @@ impl Flow for Switchover {
     type Event = Event;
     const ID: &'static str = "switchover";
 
-    added_handlers!();
-
     fn name(event: &Event) -> EventName {
         match *event {}
     }

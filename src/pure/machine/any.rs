@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::{Effect, FollowsSituation, Input, Journal, Machine, Record};
-use crate::chart::{Name, Names};
+use crate::chart::Name;
 use crate::cluster::Millis;
 use crate::node::situation::Situation;
 use crate::operation::{Operation, Report};
@@ -183,15 +183,11 @@ pub trait AnyMachine {
     /// Returns the machine for downcasting by callers that know the flow's type.
     fn as_any(&self) -> &dyn Any;
     /// Like [`AnyMachine::as_any`], for callers that pass an event of that flow.
-    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
-        None
-    }
+    fn as_any_mut(&mut self) -> &mut dyn Any;
     /// See [`super::Flow::problem`].
     fn problem(&self) -> Option<&str>;
     /// Returns the name of the delay at this index of the chart's table.
-    fn delay_name(&self, _index: usize) -> Option<&'static str> {
-        None
-    }
+    fn delay_name(&self, index: usize) -> Option<&'static str>;
     /// Handles the result of the machine's operation or delay.
     ///
     /// # Errors
@@ -210,7 +206,7 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
     }
 
     fn state(&self) -> &'static str {
-        self.state_name()
+        Machine::state(self).text()
     }
 
     fn visit(&self) -> u64 {
@@ -241,8 +237,8 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
         self
     }
 
-    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
-        Some(self)
+    fn as_any_mut(&mut self) -> &mut dyn Any {
+        self
     }
 
     fn problem(&self) -> Option<&str> {
@@ -250,8 +246,7 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
     }
 
     fn delay_name(&self, index: usize) -> Option<&'static str> {
-        let (delay, _) = super::Delay::<F>::ALL.get(index)?;
-        Some(&F::Names::CHART.delays[self.delay_index(*delay)])
+        super::Delay::<F>::ALL.get(index).map(|(_, name)| *name)
     }
 
     fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Written {
@@ -281,7 +276,7 @@ pub(crate) fn deliver<F: FollowsSituation>(
     event: F::Event,
     journal: &mut dyn AnyJournal,
 ) -> Written {
-    match machine.as_any_mut().and_then(|it| it.downcast_mut::<Machine<F>>()) {
+    match machine.as_any_mut().downcast_mut::<Machine<F>>() {
         Some(machine) => handle_and_persist(machine, Input::Event(event), journal),
         None => Ok(None),
     }

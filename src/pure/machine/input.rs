@@ -27,16 +27,16 @@ pub enum Input<F: Flow> {
 
 impl<F: Flow> Input<F> {
     /// Returns a short description of the cause, such as `leader_lost`, `done run_method` or `after
-    /// copy_timeout`. `name` is that of the activity or the delay.
-    pub(super) fn cause(&self, name: &str) -> String {
+    /// copy_timeout`. `activity` is that of the state that received the input.
+    pub(super) fn cause(&self, activity: &str) -> String {
         match self {
             Input::Start => "start".to_owned(),
             Input::Event(event) => F::name(event).text().to_owned(),
-            Input::Done { .. } => format!("done {name}"),
+            Input::Done { .. } => format!("done {activity}"),
             Input::Failed { problem, .. } => {
-                format!("failed {name}: {}", recorded_error(problem))
+                format!("failed {activity}: {}", recorded_error(problem))
             }
-            Input::Elapsed { .. } => format!("after {name}"),
+            Input::Elapsed { delay, .. } => format!("after {delay}"),
         }
     }
 

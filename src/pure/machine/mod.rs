@@ -15,15 +15,13 @@ use std::fmt::Debug;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use self::added::{Handlers, Sealed};
 use self::any::Occurrence;
 
 use crate::chart::step::{self, Interpreter, Walk};
 use crate::chart::{Implementation, Name, Names, StateRow, Trigger};
 use crate::cluster::Millis;
-use crate::operation::{Operation, WorkUnit};
+use crate::operation::Operation;
 
-pub mod added;
 pub mod any;
 mod input;
 mod record;
@@ -72,13 +70,6 @@ pub trait Flow:
     fn problem(&self) -> Option<&str> {
         None
     }
-
-    /// Returns the code for the names in `statecharts/added.txt`. The generated macro
-    /// `added_handlers` defines this method. It is sealed, and not part of the API.
-    #[doc(hidden)]
-    fn added(_: Sealed) -> Handlers<Self> {
-        Handlers::NONE
-    }
 }
 
 /// A flow that can receive events from its node.
@@ -93,8 +84,7 @@ pub trait FollowsSituation: Flow {
 /// One running flow.
 #[derive(Clone, Debug)]
 pub struct Machine<F: Flow> {
-    /// The index of the state in the chart's table.
-    state: usize,
+    state: State<F>,
     visit: u64,
     seq: u64,
     knowledge: F,
@@ -122,7 +112,7 @@ impl<F: Flow> Machine<F> {
     /// same visit. A host must therefore not let a report outlive the process or incarnation that
     /// started the operation.
     pub fn resume(record: Record<F>) -> (Machine<F>, Vec<Effect<F>>) {
-        let state = record.state_index();
+        let state = record.state();
         let mut machine = match state {
             Some(state) => Machine { state, visit: 0, seq: 0, knowledge: record.knowledge },
             None => Machine::initial(record.knowledge),
@@ -137,17 +127,11 @@ impl<F: Flow> Machine<F> {
             Bound { knowledge: Cow::Owned(knowledge), input: &Input::Start };
         let walk = step::enter(F::Names::CHART, &mut interpreter);
         let knowledge = interpreter.knowledge.into_owned();
-        Machine { state: walk.state, visit: 0, seq: 0, knowledge }
+        Machine { state: State::<F>::at(walk.state), visit: 0, seq: 0, knowledge }
     }
 
-    /// Returns the current state. For an added state, that is the state that stands for it.
     pub fn state(&self) -> State<F> {
-        State::<F>::at(self.state)
-    }
-
-    /// Returns the chart's name of the current state.
-    pub(crate) fn state_name(&self) -> &'static str {
-        &self.row().name
+        self.state
     }
 
     pub fn knowledge(&self) -> &F {
@@ -164,24 +148,9 @@ impl<F: Flow> Machine<F> {
         self.seq
     }
 
-    /// Returns the activity of the current state, or `None` if it has none or an added one.
+    /// Returns the activity of the current state, or `None` if it has none.
     pub fn activity(&self) -> Option<Activity<F>> {
-        self.activity_name().and_then(Activity::<F>::from_text)
-    }
-
-    fn activity_name(&self) -> Option<&'static str> {
-        self.row().activity.map(|index| &*F::Names::CHART.activities[index])
-    }
-
-    /// Returns the work of the current state if its activity is added. No [`Effect`] can hold it.
-    pub(crate) fn added_work(&self) -> Option<WorkUnit> {
-        (Handlers::of_flow().work)(&self.knowledge, self.row().activity?)
-    }
-
-    /// Returns the index of the current state's delay for which `delay` stands.
-    fn delay_index(&self, delay: Delay<F>) -> usize {
-        let mut delays = F::Names::CHART.delays_of(self.state);
-        delays.find(|index| Delay::<F>::at(*index) == delay).unwrap_or(delay.index())
+        self.row().activity.map(Activity::<F>::at)
     }
 
     /// Returns the trigger in the chart's table, or `None` for the start, which has no transition.
@@ -191,7 +160,7 @@ impl<F: Flow> Machine<F> {
             Input::Event(event) => Some(Trigger::Event(F::name(event).index())),
             Input::Done { .. } => Some(Trigger::Done),
             Input::Failed { .. } => Some(Trigger::Error),
-            Input::Elapsed { delay, .. } => Some(Trigger::After(self.delay_index(*delay))),
+            Input::Elapsed { delay, .. } => Some(Trigger::After(delay.index())),
         }
     }
 
@@ -207,7 +176,7 @@ impl<F: Flow> Machine<F> {
 
     /// Returns true if `state` is the current state or one of its ancestors.
     pub fn is_in(&self, state: State<F>) -> bool {
-        F::Names::CHART.ancestry(self.state).any(|at| at == state.index())
+        F::Names::CHART.ancestry(self.state.index()).any(|at| at == state.index())
     }
 
     /// Returns the chart's description of the current state.
@@ -218,11 +187,11 @@ impl<F: Flow> Machine<F> {
     /// Returns the running activity, or else the events and delays that could cause a transition.
     /// The result is empty in a final state.
     pub fn waiting_for(&self) -> String {
-        if let Some(activity) = self.activity_name() {
-            return activity.to_owned();
+        if let Some(activity) = self.activity() {
+            return activity.to_string();
         }
         let chart = F::Names::CHART;
-        let index = self.state;
+        let index = self.state.index();
         let events =
             chart.events_of(index).into_iter().map(|event| chart.events[event].to_string());
         let delays = chart.delays_of(index).map(|delay| format!("after {}", chart.delays[delay]));
@@ -238,10 +207,10 @@ impl<F: Flow> Machine<F> {
         if input.visit().is_some_and(|visit| visit != self.visit) {
             return None;
         }
-        let (chart, from) = (F::Names::CHART, self.state);
+        let from = self.state;
         let trigger = self.trigger(&input)?;
         let mut interpreter = Bound { knowledge: Cow::Borrowed(&self.knowledge), input: &input };
-        let walk = step::step(chart, from, trigger, &mut interpreter)?;
+        let walk = step::step(F::Names::CHART, from.index(), trigger, &mut interpreter)?;
         let changed = match interpreter.knowledge {
             Cow::Owned(knowledge) => Some(knowledge).filter(|new| *new != self.knowledge),
             Cow::Borrowed(_) => None,
@@ -250,10 +219,7 @@ impl<F: Flow> Machine<F> {
         if !walk.arrived && changed.is_none() {
             return None;
         }
-        let cause = input.cause(match trigger {
-            Trigger::After(delay) => &chart.delays[delay],
-            _ => self.activity_name().unwrap_or_default(),
-        });
+        let cause = input.cause(self.activity().map_or("", Name::text));
         if let Some(changed) = changed {
             self.knowledge = changed;
         }
@@ -268,14 +234,14 @@ impl<F: Flow> Machine<F> {
         let Some(trigger) = self.trigger(input) else { return vec![] };
         let interpreter = Bound { knowledge: Cow::Borrowed(&self.knowledge), input };
         let mut recorder = Recorder { interpreter, results: vec![] };
-        let _ = step::step(F::Names::CHART, self.state, trigger, &mut recorder);
+        let _ = step::step(F::Names::CHART, self.state.index(), trigger, &mut recorder);
         let guards = &F::Names::CHART.guards;
         recorder.results.into_iter().map(|(guard, yes)| (&*guards[guard], yes)).collect()
     }
 
     fn enter_state(&mut self, walk: &Walk) -> Vec<Effect<F>> {
-        let busy = self.is_working() || F::Names::CHART.delays_of(self.state).count() > 0;
-        self.state = walk.state;
+        let busy = self.is_working() || F::Names::CHART.delays_of(self.state.index()).count() > 0;
+        self.state = State::<F>::at(walk.state);
         self.visit += 1;
         let mut effects = if busy { vec![Effect::Cancel] } else { vec![] };
         effects.extend(self.entry_effects());
@@ -289,24 +255,19 @@ impl<F: Flow> Machine<F> {
             return vec![Effect::End(self.state())];
         }
         let work = self.activity().map(|activity| Box::new(self.knowledge.operation(activity)));
-        let wakes = F::Names::CHART.delays_of(self.state).map(|index| {
+        let wakes = F::Names::CHART.delays_of(self.state.index()).map(|index| {
             let delay = Delay::<F>::at(index);
-            let added = (Handlers::of_flow().delay)(&self.knowledge, index);
-            Effect::Wake {
-                visit,
-                delay,
-                after: added.unwrap_or_else(|| self.knowledge.delay(delay)),
-            }
+            Effect::Wake { visit, delay, after: self.knowledge.delay(delay) }
         });
         work.map(|operation| Effect::Begin { visit, operation }).into_iter().chain(wakes).collect()
     }
 
-    fn record(&self, from: Option<usize>, cause: String) -> Record<F> {
+    fn record(&self, from: Option<State<F>>, cause: String) -> Record<F> {
         Record {
             seq: self.seq,
             visit: self.visit,
-            from: from.map(|state| F::Names::CHART.states[state].name.to_string()),
-            to: self.state_name().to_owned(),
+            from: from.map(|state| state.to_string()),
+            to: self.state.to_string(),
             cause,
             knowledge: self.knowledge.clone(),
             chart: format!("{:016x}", F::Names::CHART.fingerprint),
@@ -314,7 +275,7 @@ impl<F: Flow> Machine<F> {
     }
 
     fn row(&self) -> &'static StateRow {
-        &F::Names::CHART.states[self.state]
+        &F::Names::CHART.states[self.state.index()]
     }
 }
 
@@ -327,15 +288,11 @@ struct Bound<'a, F: Flow> {
 
 impl<F: Flow> Interpreter for Bound<'_, F> {
     fn allows(&mut self, guard: usize) -> bool {
-        (Handlers::of_flow().allows)(&*self.knowledge, guard, self.input)
-            .unwrap_or_else(|| self.knowledge.allows(Name::at(guard), self.input))
+        self.knowledge.allows(Name::at(guard), self.input)
     }
 
     fn apply(&mut self, action: usize) {
-        let knowledge = self.knowledge.to_mut();
-        if (Handlers::of_flow().apply)(knowledge, action, self.input).is_none() {
-            knowledge.apply(Name::at(action), self.input);
-        }
+        self.knowledge.to_mut().apply(Name::at(action), self.input);
     }
 }
 

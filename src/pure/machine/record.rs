@@ -35,12 +35,9 @@ pub struct Record<F> {
 impl<F: Flow> Record<F> {
     /// Returns the target state, if the chart still has it and a machine can remain in it.
     pub fn state(&self) -> Option<State<F>> {
-        self.state_index().map(State::<F>::at)
-    }
-
-    pub(super) fn state_index(&self) -> Option<usize> {
         let chart = F::Names::CHART;
-        chart.states.iter().position(|row| row.name == self.to).filter(|&index| {
+        State::<F>::from_text(&self.to).filter(|state| {
+            let index = state.index();
             let is_transient = chart.edges_of(index).any(|edge| edge.trigger == Trigger::Always);
             chart.states[index].initial.is_none() && !is_transient
         })

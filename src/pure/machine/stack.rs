@@ -1,8 +1,8 @@
 //! The stack of flows on one node: the node flow at the bottom, above it the child flow that its
 //! state runs, and so on. All supervision rules are defined here. The drivers (one actor per flow
-//! in the daemon, or the simulator) only execute the [`directives`] of a [`Frame`].
+//! in the daemon, or the simulator) only execute the [`Directive`]s of a [`Frame`].
 //!
-//! 1. A record is written before its orders are released ([`any`]).
+//! 1. A record is written before its directives are released ([`any`]).
 //! 2. A child belongs to one state entry of one run of its parent: `Run::child`. It resumes from
 //!    its last record only if that record names the same run, and only if the parent was itself
 //!    resumed and has made no transition since. In all other cases it starts from the beginning.
@@ -13,7 +13,6 @@
 //! 5. A frame that leaves its state cancels the operation, the delays and the child of that state.
 //! 6. An occurrence is delivered to the parent first, and then to the child that the parent has at
 //!    that point.
-mod directive;
 mod root;
 mod standstill;
 mod start_budget;
@@ -33,7 +32,6 @@ use crate::flow::any::Local;
 use crate::operation::{FlowInput, Operation, Report};
 use crate::problem::{Problem, error_in, problem};
 
-pub use directive::{Directive, directives};
 pub use standstill::postponement;
 pub use start_budget::StartBudget;
 
@@ -70,9 +68,9 @@ impl ChildOf {
     }
 }
 
-/// The released form of a [`Directive`]. There is no order for the work of an added activity.
+/// An instruction from a frame to its driver.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Order {
+pub enum Directive {
     /// Cancels the operation, the delays and the child of the state that was left.
     Cancel,
     /// Starts this operation. Its result must be passed to [`Frame::answer`] under this visit.
@@ -86,7 +84,7 @@ pub enum Order {
     End(Result<Report, Problem>),
 }
 
-/// A persisted transition and the orders that result from it.
+/// A persisted transition and the directives that result from it.
 #[derive(Clone, Debug)]
 pub struct Moved {
     /// The name of the source state.
@@ -94,8 +92,8 @@ pub struct Moved {
     /// The name of the target state.
     pub to: &'static str,
     pub cause: String,
-    /// The orders, to be executed in sequence.
-    pub orders: Vec<Order>,
+    /// The directives, to be executed in sequence.
+    pub directives: Vec<Directive>,
 }
 
 /// The result of handling an input. `None` means that the input caused no transition.
@@ -107,8 +105,6 @@ pub struct Frame {
     run: Run,
     /// The machine's visit when its last record was written, or when it was resumed.
     visit: u64,
-    /// The last visit for which [`directives`] was called, or 0.
-    directed: u64,
     resumed: bool,
     cause: String,
     /// The failure that caused the last transition, if any.
@@ -160,7 +156,7 @@ impl Frame {
         last: Option<Value>,
         id: String,
         journal: &mut dyn AnyJournal,
-    ) -> io::Result<(Frame, Vec<Order>)> {
+    ) -> io::Result<(Frame, Vec<Directive>)> {
         let flow = flows::NODE;
         match Frame::resumed(flow, last, "")
             .filter(|(frame, _)| !flows::is_stopping(frame.machine()))
@@ -175,7 +171,10 @@ impl Frame {
     ///
     /// # Errors
     /// Returns an error if the journal cannot be written.
-    pub fn rollout(id: String, journal: &mut dyn AnyJournal) -> io::Result<(Frame, Vec<Order>)> {
+    pub fn rollout(
+        id: String,
+        journal: &mut dyn AnyJournal,
+    ) -> io::Result<(Frame, Vec<Directive>)> {
         Frame::started(Run { id, ..Run::default() }, journal, flows::start_rollout)
     }
 
@@ -189,7 +188,7 @@ impl Frame {
         last: Option<Value>,
         (id, local): (String, Local),
         journal: &mut dyn AnyJournal,
-    ) -> io::Result<(Frame, Vec<Order>)> {
+    ) -> io::Result<(Frame, Vec<Directive>)> {
         let last = last.filter(|_| child_of.resumes);
         if let Some(resumed) = Frame::resumed(flows::id_of(&input), last, &child_of.run) {
             return Ok(resumed);
@@ -202,36 +201,27 @@ impl Frame {
         mut run: Run,
         journal: &mut dyn AnyJournal,
         start: impl FnOnce(&mut dyn AnyJournal) -> io::Result<flows::StartedMachine>,
-    ) -> io::Result<(Frame, Vec<Order>)> {
+    ) -> io::Result<(Frame, Vec<Directive>)> {
         let (mut visit, mut cause) = (0, String::new());
         let mut journal =
             RunJournal { run: &mut run, visit: &mut visit, cause: &mut cause, journal };
         let (machine, effects) = start(&mut journal)?;
-        let frame = Frame {
-            machine,
-            run,
-            visit,
-            directed: 0,
-            resumed: false,
-            cause,
-            failure: None,
-            parked: None,
-        };
-        let orders = frame.orders(effects);
-        Ok((frame, orders))
+        let frame =
+            Frame { machine, run, visit, resumed: false, cause, failure: None, parked: None };
+        let directives = frame.directives(effects);
+        Ok((frame, directives))
     }
 
-    fn resumed(flow: &str, last: Option<Value>, parent: &str) -> Option<(Frame, Vec<Order>)> {
+    fn resumed(flow: &str, last: Option<Value>, parent: &str) -> Option<(Frame, Vec<Directive>)> {
         let last = last?;
         let run = Run::deserialize(last.get("run")?).ok().filter(|run| run.parent == parent)?;
         let cause = last.get("cause").and_then(Value::as_str).unwrap_or_default().to_owned();
         let (machine, effects) = flows::resume(flow, last)?;
         let visit = machine.visit();
         let failure = error_in(&cause).map(|error| Failure::Error(error.to_owned()));
-        let frame =
-            Frame { machine, run, visit, directed: 0, resumed: true, cause, failure, parked: None };
-        let orders = frame.orders(effects);
-        Some((frame, orders))
+        let frame = Frame { machine, run, visit, resumed: true, cause, failure, parked: None };
+        let directives = frame.directives(effects);
+        Some((frame, directives))
     }
 
     pub fn machine(&self) -> &dyn AnyMachine {
@@ -287,26 +277,26 @@ impl Frame {
         let Some(effects) = take(self.machine.as_mut(), &mut journal)? else { return Ok(None) };
         (self.resumed, self.failure) = (false, failure);
         let (to, cause) = (self.machine.state(), self.cause.clone());
-        Ok(Some(Moved { from, to, cause, orders: self.orders(effects) }))
+        Ok(Some(Moved { from, to, cause, directives: self.directives(effects) }))
     }
 
-    fn orders(&self, effects: Vec<AnyEffect>) -> Vec<Order> {
-        effects.into_iter().map(|effect| self.order(effect)).collect()
+    fn directives(&self, effects: Vec<AnyEffect>) -> Vec<Directive> {
+        effects.into_iter().map(|effect| self.directive(effect)).collect()
     }
 
-    fn order(&self, effect: AnyEffect) -> Order {
+    fn directive(&self, effect: AnyEffect) -> Directive {
         match effect {
-            AnyEffect::Cancel => Order::Cancel,
+            AnyEffect::Cancel => Directive::Cancel,
             AnyEffect::Begin { visit, operation } => self.begin(visit, *operation),
-            AnyEffect::Wake { visit, delay, after } => Order::Wake { visit, delay, after },
-            AnyEffect::End { state } => Order::End(self.result(state)),
+            AnyEffect::Wake { visit, delay, after } => Directive::Wake { visit, delay, after },
+            AnyEffect::End { state } => Directive::End(self.result(state)),
         }
     }
 
-    fn begin(&self, visit: u64, operation: Operation) -> Order {
-        let Operation::Run(input) = operation else { return Order::Begin { visit, operation } };
+    fn begin(&self, visit: u64, operation: Operation) -> Directive {
+        let Operation::Run(input) = operation else { return Directive::Begin { visit, operation } };
         let child_of = ChildOf { run: self.run.child(), resumes: self.resumed };
-        Order::RunFlow { visit, input, child_of }
+        Directive::RunFlow { visit, input, child_of }
     }
 
     /// Returns the result that the parent receives when the flow ends.

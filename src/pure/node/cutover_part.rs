@@ -3,62 +3,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
 use crate::cluster::consistency::must_be_named;
-use crate::cluster::cutover::{Cutover, Job, Stage};
+use crate::cluster::cutover::{Cutover, Stage};
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::pooler::Drain;
 use crate::cluster::state::{ClusterState, CopyId};
 use crate::config::Dynamic;
 use crate::node::situation::Situation;
-use crate::operation::{Method, Source};
-
-/// A duty for which the `cutover` flow replaces the `node` flow.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Part {
-    /// Leave service for a restore.
-    Withdraw,
-    /// Restore the backup.
-    Restore,
-    /// Run the isolated server for the operator.
-    Offer,
-    /// Stop the successor's server and confirm its data.
-    Release,
-    /// Stop the primary and switch.
-    HandOver,
-    /// Switch, because no member can lead.
-    Seize,
-    /// Stop the primary, run pg_upgrade and switch.
-    Convert,
-    /// Put the upgraded data directory in place.
-    Install,
-    /// Discard the new data.
-    Return,
-    /// Leave the data unchanged, with PostgreSQL stopped.
-    Keep,
-    /// Make the data a replica of the leader.
-    Refresh,
-}
-
-/// A part, with what the flow needs to perform it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Assignment {
-    pub part: Part,
-    /// The version under which the part's result is proposed.
-    pub version: u64,
-    /// The record's ID.
-    pub id: u64,
-    pub job: Job,
-    /// The timeline that is reserved for a restore, or 0.
-    pub timeline: u32,
-    /// The system identifier that this member's data must have after the part.
-    pub system_identifier: String,
-    /// The member that keeps the previous data after a switch by this member.
-    pub reserve: Option<String>,
-    /// How to drain the poolers before an upgrade, if there are any.
-    pub drain: Option<Drain>,
-    /// The replica creation methods.
-    pub methods: Vec<Method>,
-}
+use crate::operation::{Assignment, Part, Source};
 
 /// The input of the `cutover` flow.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

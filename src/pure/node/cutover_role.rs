@@ -2,7 +2,7 @@
 use crate::cluster::cutover::Job;
 use crate::flow::cutover::{Cutover, State};
 use crate::flow::node;
-use crate::node::cutover_part::Part;
+use crate::operation::Part;
 
 /// Returns the state of the `node` flow in which the server is used as it is in this `state`. It
 /// determines the member's phase, and which background tasks may touch the server.

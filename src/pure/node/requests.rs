@@ -31,7 +31,8 @@ pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: 
 /// restart was requested for another role, and would interrupt the clients of a new primary.
 fn supersedes_restart(from: State, to: State) -> bool {
     use State::*;
-    from != to && matches!(to, Promoting | Demoting | ReleasingLease | SwitchingOver | ShuttingDown)
+    let gives_way = matches!(to, ReleasingLease | FailingOver | SwitchingOver);
+    from != to && (gives_way || matches!(to, Promoting | Demoting | ShuttingDown))
 }
 
 /// Returns true if a replica build may be running in this state. In any other state a cancel

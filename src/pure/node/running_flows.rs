@@ -5,7 +5,6 @@ mod unused_lease;
 
 use crate::cluster::stop::Occasion;
 use crate::flow::cutover::{self, Cutover};
-use crate::flow::demote::Demote;
 use crate::flow::node;
 use crate::flow::node::Node;
 use crate::flow::replica_build::{self, ReplicaBuild};
@@ -32,7 +31,6 @@ pub struct Flows {
     build: Known<ReplicaBuild>,
     standby_leader: Known<StandbyLeader>,
     restart: Known<Restart>,
-    demote: Known<Demote>,
     cutover: Known<Cutover>,
     switchover: Known<Switchover>,
     start_budget: StartBudget,
@@ -59,7 +57,9 @@ pub fn retry_schedule(flows: &mut Flows) -> &mut RetrySchedule {
 pub fn stop_purpose(flows: &Flows) -> (Occasion, Option<&str>) {
     let candidate = flows.switchover.as_ref().and_then(|(_, flow)| flow.candidate.as_deref());
     match flows.node_state() {
-        Some(node::State::ShuttingDown) => (Occasion::DaemonStop, None),
+        Some(node::State::ShuttingDown | node::State::FailingOverAtStop) => {
+            (Occasion::DaemonStop, None)
+        }
         Some(node::State::SwitchingOver) => (Occasion::Switchover, candidate),
         Some(node::State::SteppingDown) => (Occasion::SiteHandover, None),
         _ => (Occasion::Restart, None),
@@ -78,7 +78,6 @@ impl Flows {
         update_if_matching(&mut self.build, machine);
         update_if_matching(&mut self.standby_leader, machine);
         update_if_matching(&mut self.restart, machine);
-        update_if_matching(&mut self.demote, machine);
         update_if_matching(&mut self.cutover, machine);
         update_if_matching(&mut self.switchover, machine);
         self.unused_lease.observe(machine);
@@ -91,7 +90,6 @@ impl Flows {
             ReplicaBuild::ID => self.build = None,
             StandbyLeader::ID => self.standby_leader = None,
             Restart::ID => self.restart = None,
-            Demote::ID => self.demote = None,
             Cutover::ID => self.cutover = None,
             Switchover::ID => self.switchover = None,
             _ => {}
@@ -185,8 +183,7 @@ pub fn previous_node_state(flows: &Flows) -> Option<node::State> {
 
 /// Returns true while the leader stops immediately for the candidate of a failover request.
 pub fn is_failing_over(flows: &Flows) -> bool {
-    let release = flows.demote.as_ref().and_then(|(_, demote)| demote.release.as_ref());
-    release.is_some_and(|it| it.hand_over_to.is_some())
+    matches!(flows.node_state(), Some(node::State::FailingOver | node::State::FailingOverAtStop))
 }
 
 fn update_if_matching<F: Flow>(known: &mut Known<F>, machine: &dyn AnyMachine) {

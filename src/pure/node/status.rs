@@ -15,8 +15,10 @@ pub fn phase(state: State) -> Phase {
         State::Restarting => Phase::Restarting,
         State::Recovering => Phase::Recovering,
         State::Promoting | State::Withdrawing | State::ReturningLease => Phase::Promoting,
-        State::Demoting | State::ReleasingLease | State::SwitchingOver => Phase::Demoting,
-        State::Rejoining => Phase::Rejoining,
+        State::Demoting | State::ReleasingLease | State::FailingOver | State::SwitchingOver => {
+            Phase::Demoting
+        }
+        State::AwaitingLeader | State::Rejoining => Phase::Rejoining,
         State::Leading => Phase::Leading,
         State::StandbyLeading => Phase::LeadingStandby,
         State::Following => Phase::Following,
@@ -37,6 +39,7 @@ pub fn phase(state: State) -> Phase {
         | State::SteppingDown
         | State::ForgettingRemote
         | State::ShuttingDown
+        | State::FailingOverAtStop
         | State::GivingUpVote
         | State::Stopped => Phase::Idle,
     }

@@ -56,11 +56,14 @@ impl Standing {
                 | State::ReturningLease
                 | State::Demoting
                 | State::ReleasingLease
+                | State::FailingOver
                 | State::SteppingDown
                 | State::Rebuilding,
             ) => true,
             // These flows may serve clients for a long time before they stop the server.
-            Some(State::SwitchingOver | State::ShuttingDown) => !self.is_running,
+            Some(State::SwitchingOver | State::ShuttingDown | State::FailingOverAtStop) => {
+                !self.is_running
+            }
             _ => false,
         };
         match self.in_recovery.or(other.in_recovery) {

@@ -27,13 +27,11 @@ use surus_pure::flow::restart::Restart;
 use surus_pure::flow::rollout::Rollout;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::{Answer, Occurrence};
-use surus_pure::machine::stack::{
-    ChildOf, Directive, Frame, Moved, Order, Outcome, directives, postponement,
-};
+use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Outcome, postponement};
 use surus_pure::node::requests;
 use surus_pure::node::running_flows::Surroundings;
 use surus_pure::node::situation::Situation;
-use surus_pure::operation::{FlowInput, Report, WorkUnit};
+use surus_pure::operation::{FlowInput, Operation, Report};
 use surus_pure::problem::Problem;
 
 /// One in this many canceled operations still reports a result.
@@ -186,13 +184,13 @@ impl FlowDriver<'_> {
         let outcome = root.frame.cue(&cue, &mut self.host.disk);
         let (has_moved, after) = (!matches!(outcome, Ok(None)), root.frame.machine().flow());
         match outcome {
-            Ok(Some(Moved { orders, .. })) if before != after => {
+            Ok(Some(Moved { directives, .. })) if before != after => {
                 self.ctx.log(self.host.at, &format!("{after} replaces {before}"));
                 if let Some(daemon) = &mut self.host.daemon {
                     daemon.steps += 1;
                     daemon.pooler_facts.node_moved(false);
                 }
-                self.execute(serial, orders, false);
+                self.execute(serial, directives, false);
                 self.host.notify_soon(self.ctx);
             }
             outcome => self.moved(serial, outcome),
@@ -218,8 +216,8 @@ impl FlowDriver<'_> {
 
     // ---- commands from flows
 
-    fn push(&mut self, serial: u64, begun: io::Result<(Frame, Vec<Order>)>) {
-        let (frame, orders) = match begun {
+    fn push(&mut self, serial: u64, begun: io::Result<(Frame, Vec<Directive>)>) {
+        let (frame, directives) = match begun {
             Ok(begun) => begun,
             Err(problem) => return self.fence(&problem),
         };
@@ -234,11 +232,11 @@ impl FlowDriver<'_> {
             _ => daemon.flows.push(flow),
         }
         daemon.steps += 1;
-        self.execute(serial, orders, resumed);
+        self.execute(serial, directives, resumed);
     }
 
     fn moved(&mut self, serial: u64, outcome: Outcome) {
-        let Moved { from, to, cause, orders } = match outcome {
+        let Moved { from, to, cause, directives } = match outcome {
             Err(problem) => return self.fence(&problem),
             Ok(None) => return,
             Ok(Some(moved)) => moved,
@@ -265,7 +263,7 @@ impl FlowDriver<'_> {
         if flow == NodeFlow::ID {
             self.fulfill_requests(from, to);
         }
-        self.execute(serial, orders, false);
+        self.execute(serial, directives, false);
         self.host.notify_soon(self.ctx);
     }
 
@@ -285,13 +283,13 @@ impl FlowDriver<'_> {
     }
 
     /// Executes the commands of a persisted step.
-    fn execute(&mut self, serial: u64, orders: Vec<Order>, resumed: bool) {
+    fn execute(&mut self, serial: u64, directives: Vec<Directive>, resumed: bool) {
         if let Some(daemon) = &mut self.host.daemon
             && let Some(level) = daemon.level(serial)
         {
             daemon.unused_lease.observe(daemon.flows[level].frame.machine());
         }
-        for directive in self.scheduled(serial, orders) {
+        for directive in self.scheduled(serial, directives) {
             if self.host.flow(serial).is_none() {
                 return;
             }
@@ -301,19 +299,12 @@ impl FlowDriver<'_> {
                     self.record_work(serial, visit, None);
                     self.run_child(input, child_of);
                 }
-                Directive::Begin { visit, work } => {
-                    if let Some(operation) = work.operation() {
-                        pause::operation_begins(self.checks, self.host, operation);
-                        let now = self.ctx.now;
-                        no_spurious_stop::operation_begins(self.checks, self.host, operation, now);
-                        no_needless_harm::operation_begins(
-                            self.checks,
-                            self.host,
-                            operation,
-                            self.ctx,
-                        );
-                    }
-                    let token = self.record_work(serial, visit, Some(work));
+                Directive::Begin { visit, operation } => {
+                    let (checks, host) = (&mut *self.checks, &*self.host);
+                    pause::operation_begins(checks, host, &operation);
+                    no_spurious_stop::operation_begins(checks, host, &operation, self.ctx.now);
+                    no_needless_harm::operation_begins(checks, host, &operation, self.ctx);
+                    let token = self.record_work(serial, visit, Some(operation));
                     let (checks, host) = (&mut *self.checks, &*self.host);
                     write_ahead::operation_is_recorded(checks, host, serial, visit, resumed);
                     self.begin_operation(serial, token);
@@ -330,12 +321,11 @@ impl FlowDriver<'_> {
     }
 
     /// Returns the directives of a step, with the delays that earlier failures call for.
-    fn scheduled(&mut self, serial: u64, orders: Vec<Order>) -> Vec<Directive> {
+    fn scheduled(&mut self, serial: u64, mut all: Vec<Directive>) -> Vec<Directive> {
         let now = self.host.local(self.ctx);
         let Some(daemon) = &mut self.host.daemon else { return Vec::new() };
         let mut flows = daemon.flows.iter_mut().chain(&mut daemon.rollout);
         let Some(flow) = flows.find(|flow| flow.serial == serial) else { return Vec::new() };
-        let mut all = directives(&mut flow.frame, orders);
         daemon.retries.apply(flow.frame.machine(), &mut all, now);
         self.checks.costs.count_record(self.host.at);
         if all.iter().any(begins_operation) {
@@ -349,10 +339,11 @@ impl FlowDriver<'_> {
         self.ctx.for_daemon(self.host.at, wait, DaemonEvent::Wake { serial, visit, delay });
     }
 
-    fn record_work(&mut self, serial: u64, visit: u64, unit: Option<WorkUnit>) -> u64 {
+    fn record_work(&mut self, serial: u64, visit: u64, operation: Option<Operation>) -> u64 {
         let token = self.ctx.next_serial();
         if let Some(flow) = self.host.flow(serial) {
-            flow.work = Some(Work { requested_at: self.ctx.now, ..Work::of(token, visit, unit) });
+            flow.work =
+                Some(Work { requested_at: self.ctx.now, ..Work::new(token, visit, operation) });
         }
         token
     }
@@ -444,5 +435,5 @@ impl FlowDriver<'_> {
 
 /// Returns true if the directive starts work that has a cost. A predetermined failure has none.
 fn begins_operation(directive: &Directive) -> bool {
-    matches!(directive, Directive::Begin { work, .. } if !matches!(work, WorkUnit::Fail(_)))
+    matches!(directive, Directive::Begin { operation, .. } if !matches!(operation, Operation::Fail { .. }))
 }

@@ -45,7 +45,7 @@ pub(super) fn attend(host: &mut Host, ctx: &mut Context, checkpoint: Option<u64>
     let Some(daemon) = &mut host.daemon else { return };
     if let Some(number) = checkpoint {
         let (token, wait) = (ctx.next_serial(), START_MS + ctx.rng.between(20, 400));
-        let work = Work { requested_at: ctx.now, ..Work::of(token, number, None) };
+        let work = Work { requested_at: ctx.now, ..Work::new(token, number, None) };
         daemon.checkpoint = Some((work, Progress::begin(Step::Checkpoint, now)));
         ctx.log(host.at, "writing a checkpoint before PostgreSQL is stopped");
         ctx.for_daemon(host.at, wait, DaemonEvent::Work { serial: SERIAL, token });

@@ -218,7 +218,7 @@ mod tests {
         let heard = hears.into_iter().flat_map(|core| core.received_facts().values());
         let heard: Vec<u64> = heard.map(|heard| heard.facts.serial).collect();
         let flows = host.daemon.iter().flat_map(|daemon| &daemon.flows).map(|flow| {
-            let work = flow.work.as_ref().map(|work| (work.visit, work.unit.is_some()));
+            let work = flow.work.as_ref().map(|work| (work.visit, work.operation.is_some()));
             (flow.serial, flow.frame.machine().state(), flow.frame.machine().visit(), work)
         });
         let flows: Vec<_> = flows.collect();

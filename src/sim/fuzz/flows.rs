@@ -15,7 +15,7 @@ use surus_pure::flow::cutover::Cutover;
 use surus_pure::flow::rollout::Rollout;
 use surus_pure::flow::standby::Standby;
 use surus_pure::machine::any::{AnyJournal, JournalEntry, Occurrence};
-use surus_pure::machine::{self, Effect, Flow, FollowsSituation, Input, Machine, Record, added};
+use surus_pure::machine::{self, Effect, Flow, FollowsSituation, Input, Machine, Record};
 
 /// The first bytes select a flow and its arguments, and the rest are its inputs.
 pub fn inputs(bytes: &[u8]) {
@@ -109,10 +109,6 @@ fn event<F: FollowsSituation>(knowledge: &F, b: &mut Bytes) -> Option<F::Event> 
     knowledge.event_of(what)
 }
 
-fn state_name<F: Flow>(machine: &Machine<F>) -> &'static str {
-    &F::Names::CHART.states[added::state_index(machine)].name
-}
-
 /// Returns an input for this visit: a report, a failure or one of the chart's delays.
 fn answer<F: Flow>(visit: u64, b: &mut Bytes) -> Input<F> {
     let delays = F::Names::CHART.delays.len();
@@ -153,7 +149,7 @@ impl<F: Flow> Run<F> {
                 *visit == here && self.machine.is_working()
             }
             Input::Elapsed { visit, delay } => {
-                let state_index = added::state_index(&self.machine);
+                let state_index = self.machine.state().index();
                 *visit == here
                     && F::Names::CHART.delays_of(state_index).any(|at| *delay == Name::at(at))
             }
@@ -179,8 +175,8 @@ impl<F: Flow> Run<F> {
     /// Checks that the record describes the step and that the effects match the new state.
     fn check_step(&mut self, before: &Machine<F>, record: &Record<F>, effects: Vec<Effect<F>>) {
         assert_eq!(record.seq, before.seq() + 1, "sequence numbers are consecutive");
-        assert_eq!(record.from.as_deref(), Some(state_name(before)));
-        assert_eq!(record.to, state_name(&self.machine));
+        assert_eq!(record.from.as_deref(), Some(before.state().text()));
+        assert_eq!(record.to, self.machine.state().text());
         assert_eq!(&record.knowledge, self.machine.knowledge());
         assert_eq!(record.visit, self.machine.visit());
         if record.visit == before.visit() {
@@ -194,7 +190,7 @@ impl<F: Flow> Run<F> {
             assert_eq!(record.visit, before.visit() + 1, "visit numbers are consecutive");
             let cancels = effects.iter().filter(|e| matches!(e, Effect::Cancel)).count();
             let busy = before.is_working()
-                || F::Names::CHART.delays_of(added::state_index(before)).next().is_some();
+                || F::Names::CHART.delays_of(before.state().index()).next().is_some();
             assert_eq!(
                 cancels,
                 usize::from(busy),
@@ -207,7 +203,7 @@ impl<F: Flow> Run<F> {
 
     /// Checks that the state is a leaf and that exactly its operation and delays were requested.
     fn check_effects(&self) {
-        let (chart, state_index) = (F::Names::CHART, added::state_index(&self.machine));
+        let (chart, state_index) = (F::Names::CHART, self.machine.state().index());
         assert!(chart.states[state_index].initial.is_none(), "the current state is a leaf state");
         let (mut begun, mut woken, mut ended) = (0, 0, 0);
         for effect in &self.requested {
@@ -270,7 +266,7 @@ impl<F: Flow> Run<F> {
             seq: self.machine.seq(),
             visit: self.machine.visit(),
             from: None,
-            to: state_name(&self.machine).to_owned(),
+            to: self.machine.state().text().to_owned(),
             cause: "resumed".to_owned(),
             knowledge: self.machine.knowledge().clone(),
             chart: String::new(),

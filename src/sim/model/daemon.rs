@@ -34,7 +34,7 @@ use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::slots::release::Shortage;
 use surus_pure::node::stale_connection::Connections;
 use surus_pure::node::standby::supervisor::Supervisor;
-use surus_pure::operation::{Operation, Report, WorkUnit};
+use surus_pure::operation::{Operation, Report};
 use surus_pure::postgres::wal::history_offers::Offers;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
@@ -47,7 +47,7 @@ pub struct Work {
     pub token: u64,
     /// The visit of the state that started the operation.
     pub visit: u64,
-    /// The released operation in `unit`, if it is one.
+    /// The operation, or `None` while a child flow runs.
     pub operation: Option<Operation>,
     /// The real time in ms at which the flow asked for the operation.
     pub(crate) requested_at: Millis,
@@ -79,18 +79,11 @@ pub struct Work {
     pub(crate) stall: Stall,
     /// The host time at which a wait for a repair ends, and the number of reloads at its beginning.
     pub(crate) repair_wait: Option<(Millis, u64)>,
-    /// What is being run, or `None` while a child flow runs.
-    pub(crate) unit: Option<WorkUnit>,
 }
 
 impl Work {
     pub fn new(token: u64, visit: u64, operation: Option<Operation>) -> Work {
-        Work::of(token, visit, operation.map(WorkUnit::Operation))
-    }
-
-    pub(crate) fn of(token: u64, visit: u64, unit: Option<WorkUnit>) -> Work {
-        let operation = unit.as_ref().and_then(WorkUnit::operation).cloned();
-        Work { token, visit, operation, unit, ..Work::default() }
+        Work { token, visit, operation, ..Work::default() }
     }
 }
 

@@ -5,8 +5,8 @@ use surus_pure::cluster::cutover::reserve::{Unused, is_parkable};
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::node::cutover_files::Goal;
-use surus_pure::node::cutover_part::Assignment;
 use surus_pure::node::cutover_role::is_isolated;
+use surus_pure::operation::Assignment;
 use surus_pure::operation::{CutoverWork, Operation, Report};
 use surus_pure::postgres::restore::disk_space::writable_bytes;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -54,6 +54,10 @@ pub(super) fn intercept(
             host.cutover.isolated_in = None;
             None
         }
+        (
+            Operation::Cutover { .. } | Operation::ProposeEntry { .. } | Operation::WriteBuffers,
+            _,
+        ) => None,
         (operation, Some((part, Job::Restore(job)))) => {
             bootstrap(world, at, work, operation.clone(), (part, job))
         }

@@ -30,7 +30,7 @@ use super::model::daemon::Work;
 use super::model::host::Host;
 use super::postgres::postmaster;
 use surus_pure::machine::any::Answer;
-use surus_pure::operation::{Operation, Report, WorkUnit};
+use surus_pure::operation::{Operation, Report};
 use surus_pure::problem::Problem;
 
 /// The poll interval of a hanging operation, in ms.
@@ -82,16 +82,8 @@ pub fn proceed(world: &mut World, at: usize, serial: u64, token: u64) {
 /// # Errors
 /// Returns the operation's error, or an error if it does not finish within `EXECUTE_MS_MAX`.
 pub fn execute(world: &mut World, at: usize, operation: Operation) -> Result<Report, Problem> {
-    run(world, at, WorkUnit::Operation(operation))
-}
-
-/// Like [`execute`], for any unit of work.
-///
-/// # Errors
-/// See [`execute`].
-pub fn run(world: &mut World, at: usize, unit: WorkUnit) -> Result<Report, Problem> {
     let latest = world.now() + EXECUTE_MS_MAX;
-    let mut work = Work::of(world.ctx.next_serial(), 0, Some(unit));
+    let mut work = Work::new(world.ctx.next_serial(), 0, Some(operation));
     loop {
         work.polls += 1;
         match poll(world, at, &mut work) {
@@ -150,20 +142,13 @@ fn step_failure(host: &mut Host, work: &Work, ctx: &Context) -> Progress {
 }
 
 fn is_proposal(work: &Work) -> bool {
-    matches!(work.unit, Some(WorkUnit::Operation(Operation::Propose { .. }) | WorkUnit::Propose(_)))
+    matches!(work.operation, Some(Operation::Propose { .. } | Operation::ProposeEntry { .. }))
 }
 
 fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
-    let Some(unit) = work.unit.clone() else { return Again(1000) };
-    match unit {
-        WorkUnit::Operation(operation) => cutover::intercept(world, at, work, &operation)
-            .unwrap_or_else(|| poll_operation(world, at, work, operation)),
-        WorkUnit::Propose(entry) => propose::propose_entry(world, at, work, entry),
-        WorkUnit::Cutover(step, part) => cutover::perform(world, at, work, step, &part),
-        WorkUnit::WriteBuffers => start_stop::write_buffers(world, at, work),
-        WorkUnit::AwaitLeader(source) => rewind::await_leader(world, at, work, &source),
-        WorkUnit::Fail(problem) => Failed(problem),
-    }
+    let Some(operation) = work.operation.clone() else { return Again(1000) };
+    cutover::intercept(world, at, work, &operation)
+        .unwrap_or_else(|| poll_operation(world, at, work, operation))
 }
 
 fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Operation) -> Progress {
@@ -179,6 +164,10 @@ fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Oper
     if arms && !peer_monitor::may_become_primary(world, at) {
         return Progress::failed("the other site accepts writes (peer_cluster)");
     }
+    perform(world, at, work, operation)
+}
+
+fn perform(world: &mut World, at: usize, work: &mut Work, operation: Operation) -> Progress {
     let (host, ctx) = (&mut world.hosts[at], &mut world.ctx);
     match operation {
         Operation::InspectNode => inspect::inspect(host),
@@ -227,6 +216,13 @@ fn poll_operation(world: &mut World, at: usize, work: &mut Work, operation: Oper
         }
         Operation::SetSynchronousStandbyNames { value } => sync::set_names(world, at, work, &value),
         Operation::LeaveSynchronousSet => sync::leave_set(host, ctx),
+        Operation::ProposeEntry { entry } => propose::propose_entry(world, at, work, entry),
+        Operation::Cutover { step, assignment } => {
+            cutover::perform(world, at, work, step, &assignment)
+        }
+        Operation::WriteBuffers => start_stop::write_buffers(world, at, work),
+        Operation::AwaitLeader { source } => rewind::await_leader(world, at, work, &source),
+        Operation::Fail { problem } => Failed(problem),
         Operation::Run(_) => Again(1000), // the frame runs child flows
     }
 }

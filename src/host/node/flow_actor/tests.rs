@@ -19,7 +19,7 @@ impl Handler<SetWorking> for FlowActor {
     type Result = ();
     fn handle(&mut self, SetWorking(works): SetWorking, ctx: &mut Self::Context) {
         match works {
-            true => self.begin(0, WorkUnit::Operation(Operation::LeaveSynchronousSet), ctx),
+            true => self.begin(0, Operation::LeaveSynchronousSet, ctx),
             false => self.cancel(ctx),
         }
     }

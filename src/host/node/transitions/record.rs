@@ -95,7 +95,7 @@ fn record_node(seen: &mut LocalState, from: Option<State>, to: State, cause: &st
     }
     match to {
         // This also clears any earlier failure, which is obsolete.
-        State::ReleasingLease => cause.clone_into(failure),
+        State::ReleasingLease | State::FailingOver => cause.clone_into(failure),
         State::WaitingToRetry if !cause.is_empty() => cause.clone_into(failure),
         // Without a new error, the flow has released the lease, and the reason for that remains.
         State::WaitingToRetry if failure.is_empty() => failure.push_str(RELEASED),

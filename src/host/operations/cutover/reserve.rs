@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use surus_pure::cluster::cutover::Cutover;
 use surus_pure::cluster::cutover::reserve::{self, SETTINGS, Unused};
-use surus_pure::node::cutover_part::Part;
+use surus_pure::operation::Part;
 use surus_pure::operation::Report;
 use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::wal::timeline_history;

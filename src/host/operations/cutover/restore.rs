@@ -6,7 +6,7 @@ use surus_pure::config::section::restore;
 use surus_pure::config::{CommandOption, quote_word};
 use surus_pure::doctor::preflight::{self as findings, Action};
 use surus_pure::node::cutover_files::Goal;
-use surus_pure::node::cutover_part::Assignment;
+use surus_pure::operation::Assignment;
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::postgres::restore::disk_space::writable_bytes;
 use surus_pure::problem::{Problem, problem};

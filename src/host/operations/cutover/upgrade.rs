@@ -5,7 +5,7 @@ use std::time::Duration;
 use surus_pure::cluster::cutover::{Step, Upgrade};
 use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::node::cutover_files::Goal;
-use surus_pure::node::cutover_part::Assignment;
+use surus_pure::operation::Assignment;
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::postgres::delta::control_file::unsigned_identifier;
 use surus_pure::problem::Problem;

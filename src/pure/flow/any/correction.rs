@@ -13,7 +13,7 @@ use crate::flow::cluster_init::ClusterInit;
 use crate::flow::replica_build::{self, BASEBACKUP, ReplicaBuild};
 use crate::machine::Machine;
 use crate::machine::any::AnyMachine;
-use crate::operation::{BUILT_IN_DELTA, Operation, WorkUnit};
+use crate::operation::{BUILT_IN_DELTA, Operation};
 
 /// The sections of a node's file from which the cluster is created.
 #[derive(Clone, Copy)]
@@ -109,8 +109,12 @@ fn of_first_copy(
 
 /// Puts the current `bootstrap.dcs` into `work`, if that proposes the new cluster. Adopted data has
 /// its own configuration, and a server cannot change its role at this point.
-pub fn update_proposal(machine: &dyn AnyMachine, section: &config::Bootstrap, work: &mut WorkUnit) {
-    if let WorkUnit::Operation(Operation::Propose { command }) = work
+pub fn update_proposal(
+    machine: &dyn AnyMachine,
+    section: &config::Bootstrap,
+    work: &mut Operation,
+) {
+    if let Operation::Propose { command } = work
         && let Command::Initialised { config, .. } = command
         && let Some(machine) = machine.as_any().downcast_ref::<Machine<ClusterInit>>()
         && !machine.knowledge().has_data

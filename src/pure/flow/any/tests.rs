@@ -37,9 +37,7 @@ fn delays<F: Flow>(flow: &F) -> String {
         let what = name.trim_end_matches("_timeout").trim_end_matches("_delay");
         format!("{what} {}", flow.delay(*delay) / 1_000)
     };
-    // An added delay is listed under the variant of a released one.
-    let released = Delay::<F>::ALL.iter().filter(|(delay, name)| delay.text() == *name);
-    let mut all: Vec<String> = released.map(describe).collect();
+    let mut all: Vec<String> = Delay::<F>::ALL.iter().map(describe).collect();
     all.sort();
     all.join(" ")
 }
@@ -60,12 +58,12 @@ fn delays_have_expected_durations() {
         delays(&read::<ClusterInit>(initial_knowledge(creation, Local::default()))),
     ];
     let expected = [
-        "compare 30 detach 10 inspect 60 look_again 30 propose 10 retry 2 stand_by 10 \
+        "compare 30 detach 10 inspect 60 leader 30 look_again 30 propose 10 retry 2 stand_by 10 \
          start 300 stop 120 vote 10",
         "create 31536000 recovery 31536000 script 31536000 start 600",
-        "guard 10 hold 1 ship 60 stop 60",
+        "checkpoint 10 guard 10 hold 1 ship 60 stop 60",
         "await 5 await_any 1 checkpoint 120 follow 10 hold 1 propose 10 stop 60",
-        "guard 10 hold 1 leave 4 start 7 stop 120",
+        "checkpoint 10 guard 10 hold 1 leave 4 start 7 stop 120",
         "behind_remote 5 compare 30 guard 10 judge 5 propose 10 retry 2 start 300",
         "compare 60 rewind 21600 start 600",
         "guard 10 promote 90000 script 300 start 300",

@@ -75,6 +75,10 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
         Activity::RunShutdownFlow => {
             Operation::Run(FlowInput::Demote { mode: StopMode::Fast, release: None })
         }
+        Activity::RunFailoverFlow => failover(node),
+        Activity::AwaitLeader => {
+            Operation::AwaitLeader { source: node.upstream.clone().unwrap_or_default() }
+        }
         Activity::GiveUpVote => Operation::GiveUpVote,
     }
 }
@@ -85,7 +89,7 @@ fn demotion(node: &Node, mode: StopMode, reason: &str) -> Operation {
 }
 
 /// Returns the demotion that releases the lease to the candidate of a failover request.
-pub(super) fn failover(node: &Node) -> Operation {
+fn failover(node: &Node) -> Operation {
     let hand_over_to = node.hand_over.as_ref().and_then(|(_, candidate)| candidate.clone());
     let reason = Cause::Failover.release_reason("");
     let release = Some(Release { epoch: node.epoch, reason, hand_over_to });

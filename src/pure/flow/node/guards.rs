@@ -5,7 +5,7 @@ use crate::node::situation::{LeaseStatus, Situation, TIMELINE_IS_CHANGING};
 
 /// Returns true if a rejoin must begin again with the desired upstream. A rejoin from the leader
 /// continues when a cascade's source becomes available, because ending pg_rewind ruins the data (P9).
-pub(super) fn source_is_outdated(node: &Node, s: &Situation) -> bool {
+fn source_is_outdated(node: &Node, s: &Situation) -> bool {
     let current = node.upstream.as_ref().map(|source| &source.member);
     let is_leader =
         matches!(&s.lease, LeaseStatus::Theirs { leader } if leader.as_ref() == current);
@@ -72,9 +72,14 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
             leads && s.hand_over.as_ref().is_some_and(|h| h.candidate.is_none())
         }
         Guard::SyncStepIsDue => leads && s.sync.step.is_some(),
-        // These guards are evaluated from a report.
+        Guard::FailoverEndsWait => failover_ends_wait(s),
+        Guard::FailoverReplacesHandOver => failover_replaces_hand_over(node, s),
+        Guard::ExitedBeforeHandOver => !runs && evaluate_guard(node, Guard::HandOverIsDue, s),
+        Guard::WasRestartedAsStandby => was_restarted_as_standby(node, s),
+        Guard::SourceIsOutdated => source_is_outdated(node, s),
+        // These guards are evaluated from a report or from the knowledge.
         Guard::HasDiverged | Guard::HasDivergedInPause | Guard::HasDivergedFromRemote => false,
-        Guard::PromotionWasDeclined => false,
+        Guard::PromotionWasDeclined | Guard::IsStandby => false,
         // These guards are evaluated from the assessment above.
         Guard::IsUnmanagedAtStop | Guard::IsUnmanaged | Guard::IsFailedBootstrap => false,
         Guard::AttemptRuns | Guard::IsReplaceable | Guard::LeadsWithForeignData => false,
@@ -90,7 +95,7 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
 
 /// Returns true if the operator has named an eligible successor in a failover request, and this
 /// leader accepts no writes (P10). A switchover must lose nothing, so it waits for the primary.
-pub(super) fn failover_ends_wait(s: &Situation) -> bool {
+fn failover_ends_wait(s: &Situation) -> bool {
     let request = s.hand_over.as_ref().filter(|it| it.candidate.is_some()).map(|it| &it.request);
     request.is_some_and(|it| it.leader.is_none() && it.candidate.is_some())
         && s.standby.is_primary_cluster()
@@ -98,14 +103,14 @@ pub(super) fn failover_ends_wait(s: &Situation) -> bool {
 }
 
 /// Like [`failover_ends_wait`], but a request does not end the clean shutdown that it has caused.
-pub(super) fn failover_replaces_hand_over(node: &Node, s: &Situation) -> bool {
+fn failover_replaces_hand_over(node: &Node, s: &Situation) -> bool {
     let running = node.hand_over.as_ref().map(|(request, _)| request);
     failover_ends_wait(s) && s.hand_over.as_ref().map(|it| &it.request) != running
 }
 
 /// Returns true if a former leader finds a standby in place of its primary. A daemon that has just
 /// started may not know of a pause yet, but then it has no guard either.
-pub(super) fn was_restarted_as_standby(node: &Node, s: &Situation) -> bool {
+fn was_restarted_as_standby(node: &Node, s: &Situation) -> bool {
     let is_standby = s.local.postmaster_alive && s.local.in_recovery == Some(true);
     let may_be_manual = s.policy.paused || s.local.armed.is_none();
     is_standby && may_be_manual && !s.local.guarded && lease_is_lost(node, s)

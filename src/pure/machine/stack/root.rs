@@ -7,13 +7,12 @@ use std::io;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Frame, Moved, Order, Outcome, Run};
+use super::{Directive, Frame, Moved, Outcome, Run};
 use crate::flow::cutover::{self, Cutover};
 use crate::flow::node::Node;
 use crate::machine::any::{self, AnyJournal};
 use crate::machine::{FollowsSituation, Machine};
-use crate::node::cutover_part::{Assignment, Cue};
-use crate::operation::{CutoverWork, WorkUnit};
+use crate::node::cutover_part::Cue;
 
 /// The knowledge of both flows while the other one runs.
 #[derive(Default)]
@@ -32,16 +31,16 @@ impl Frame {
         (node, cutover): (Option<Value>, Option<Value>),
         id: String,
         journal: &mut dyn AnyJournal,
-    ) -> io::Result<(Frame, Vec<Order>)> {
+    ) -> io::Result<(Frame, Vec<Directive>)> {
         let is_unfinished =
             cutover.as_ref().is_some_and(|it| it["to"] != cutover::State::Left.name());
         let parked = Parked { node: knowledge(&node), cutover: knowledge(&cutover) };
-        let (mut frame, orders) = match is_unfinished {
+        let (mut frame, directives) = match is_unfinished {
             true => Frame::fresh(parked.cutover.clone(), id, journal)?,
             false => Frame::node(node, id, journal)?,
         };
         frame.parked = Some(Box::new(parked));
-        Ok((frame, orders))
+        Ok((frame, directives))
     }
 
     /// Returns true if this frame was created by [`Frame::root`].
@@ -53,13 +52,6 @@ impl Frame {
     pub fn cutover(&self) -> Option<(cutover::State, &Cutover)> {
         let machine = self.machine.as_any().downcast_ref::<Machine<Cutover>>()?;
         Some((machine.state(), machine.knowledge()))
-    }
-
-    /// Returns the step of a cutover that the current state runs, if any.
-    pub fn cutover_work(&self) -> Option<(CutoverWork, Assignment)> {
-        let machine = self.machine.as_any().downcast_ref::<Machine<Cutover>>()?;
-        let WorkUnit::Cutover(work, assignment) = machine.added_work()? else { return None };
-        Some((work, *assignment))
     }
 
     /// Handles this node's part in a cutover. The driver calls this before it delivers each
@@ -94,7 +86,7 @@ impl Frame {
         knowledge: F,
         id: String,
         journal: &mut dyn AnyJournal,
-    ) -> io::Result<(Frame, Vec<Order>)> {
+    ) -> io::Result<(Frame, Vec<Directive>)> {
         Frame::started(Run { id, ..Run::default() }, journal, |it| any::start(knowledge, it))
     }
 
@@ -108,11 +100,11 @@ impl Frame {
         // The ID differs from that of every earlier run, so no child is resumed.
         let (root, _) = self.run.id.split_once('+').unwrap_or((&self.run.id, ""));
         let run = Run { id: format!("{root}+{first_visit}"), ..Run::default() };
-        let (frame, orders) =
+        let (frame, directives) =
             Frame::started(run, journal, |journal| any::start_at(knowledge, first_visit, journal))?;
         *self = Frame { parked: self.parked.take(), ..frame };
-        let orders = [Order::Cancel].into_iter().chain(orders).collect();
-        Ok(Moved { from, to: self.machine.state(), cause: self.cause.clone(), orders })
+        let directives = [Directive::Cancel].into_iter().chain(directives).collect();
+        Ok(Moved { from, to: self.machine.state(), cause: self.cause.clone(), directives })
     }
 }
 

@@ -14,7 +14,7 @@ pub struct StartBudget {
 }
 
 impl StartBudget {
-    /// Records a transition of any flow. Call it before the transition's orders are executed.
+    /// Records a transition of any flow. Call it before the transition's directives are executed.
     pub fn observe(&mut self, frame: &Frame) {
         use State::{Deciding, Inspecting, Recovering, WaitingToRetry};
         let machine = frame.machine().as_any();

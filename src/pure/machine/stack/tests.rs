@@ -40,7 +40,7 @@ fn child_of(run: &str, resumes: bool) -> ChildOf {
     ChildOf { run: run.to_owned(), resumes }
 }
 
-fn child(of: ChildOf, last: Option<Value>, journal: &mut Memory) -> (Frame, Vec<Order>) {
+fn child(of: ChildOf, last: Option<Value>, journal: &mut Memory) -> (Frame, Vec<Directive>) {
     let own = (String::from("fresh"), Local::default());
     Frame::child((INPUT, of), last, own, journal).expect("the journal accepts the record")
 }
@@ -52,11 +52,11 @@ fn stopped(visit: u64) -> Answer {
 /// Returns the journal and state of a child of `parent 4` after one transition.
 fn moved() -> (Memory, &'static str) {
     let mut journal = Memory::default();
-    let (mut frame, orders) = child(child_of("parent 4", false), None, &mut journal);
-    assert!(matches!(orders[0], Order::Begin { visit: 1, .. }));
+    let (mut frame, directives) = child(child_of("parent 4", false), None, &mut journal);
+    assert!(matches!(directives[0], Directive::Begin { visit: 1, .. }));
     let moved =
         frame.answer(stopped(1), &mut journal).expect("written").expect("a transition occurs");
-    assert_eq!((moved.from, moved.orders[0].clone()), ("stopping", Order::Cancel));
+    assert_eq!((moved.from, moved.directives[0].clone()), ("stopping", Directive::Cancel));
     (journal, moved.to)
 }
 
@@ -94,16 +94,20 @@ fn ended_child_returns_result_again_on_resume() {
     let (mut frame, _) = child(child_of("parent 4", false), None, &mut journal);
     let mut fail = || {
         let answer = Answer::of(frame.machine().visit(), Err("it would not stop".into()));
-        frame.answer(answer, &mut journal).expect("written").expect("a transition occurs").orders
+        frame
+            .answer(answer, &mut journal)
+            .expect("written")
+            .expect("a transition occurs")
+            .directives
     };
-    let orders = [fail(), fail()].concat();
-    let Some(Order::End(first)) = orders.last().cloned() else {
-        panic!("{orders:?} does not end with Order::End")
+    let directives = [fail(), fail()].concat();
+    let Some(Directive::End(first)) = directives.last().cloned() else {
+        panic!("{directives:?} does not end with Directive::End")
     };
     assert!(first.as_ref().is_err_and(|why| why.says("it would not stop")), "{first:?}");
     let last = journal.last.clone();
-    let (_, orders) = child(child_of("parent 4", true), last, &mut journal);
-    assert_eq!(orders, [Order::End(first)]);
+    let (_, directives) = child(child_of("parent 4", true), last, &mut journal);
+    assert_eq!(directives, [Directive::End(first)]);
 }
 
 #[test]
@@ -141,9 +145,10 @@ fn resumed_parent_resumes_its_child() {
     let (_, _) = Frame::node(None, String::from("a"), &mut journal).expect("written");
     let mut last = journal.last.clone().expect("a record");
     last["to"] = Value::String(String::from("demoting"));
-    let (_, orders) = Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
-    let child = orders.iter().find_map(|order| match order {
-        Order::RunFlow { child_of, .. } => Some(child_of.clone()),
+    let (_, directives) =
+        Frame::node(Some(last), String::from("b"), &mut journal).expect("written");
+    let child = directives.iter().find_map(|order| match order {
+        Directive::RunFlow { child_of, .. } => Some(child_of.clone()),
         _ => None,
     });
     assert_eq!(child, Some(child_of("a 1", true)));

@@ -71,7 +71,7 @@ impl StopPreparation {
             // A standby passes through these states after a failed operation.
             Some(WaitingToRetry | Inspecting | Deciding) => self.running().is_some(),
             // The flows of these states read the outcome.
-            Some(Restarting | SwitchingOver | SteppingDown | ShuttingDown)
+            Some(Restarting | SwitchingOver | SteppingDown | ShuttingDown | FailingOverAtStop)
                 if self.outcome().is_some() =>
             {
                 return None;

@@ -23,7 +23,7 @@ use crate::machine::any::AnyMachine;
 use crate::machine::stack::Directive;
 use crate::machine::{Flow, Machine};
 use crate::node::situation::{LocalServer, OperatorRequests, Situation};
-use crate::operation::{Inspection, Source, WorkUnit};
+use crate::operation::{Inspection, Operation, Source};
 use crate::postgres::wal::lsn::Lsn;
 use sync_step::SyncRetries;
 
@@ -302,13 +302,16 @@ fn runs_standby(state: State, was_running: bool) -> bool {
 }
 
 fn starts_standby(state: State) -> bool {
-    matches!(state, State::Rejoining | State::StandingBy | State::StandbyLeading)
+    matches!(state, State::AwaitingLeader | State::StandingBy | State::StandbyLeading)
 }
 
 fn fail_work(directives: &mut [Directive]) {
     for directive in directives {
         if let Directive::Begin { visit, .. } | Directive::RunFlow { visit, .. } = *directive {
-            *directive = Directive::Begin { visit, work: WorkUnit::Fail(REPEATED_EXIT.into()) };
+            *directive = Directive::Begin {
+                visit,
+                operation: Operation::Fail { problem: REPEATED_EXIT.into() },
+            };
         }
     }
 }

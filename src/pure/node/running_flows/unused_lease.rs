@@ -37,11 +37,12 @@ impl UnusedLease {
     }
 
     fn observe_node(&mut self, state: node::State, node: &Node) {
-        use node::State::{Promoting, ReleasingLease, ReturningLease, Withdrawing};
+        use node::State::{FailingOver, Promoting, ReleasingLease, ReturningLease, Withdrawing};
         if self.taken.is_some_and(|taken| taken < node.epoch) {
             self.unused = Some(node.epoch);
         }
-        if !matches!(state, Promoting | Withdrawing | ReturningLease | ReleasingLease) {
+        if !matches!(state, Promoting | Withdrawing | ReturningLease | ReleasingLease | FailingOver)
+        {
             self.unused = None;
         }
         if node.epoch > 0 || node.upstream.is_some() {

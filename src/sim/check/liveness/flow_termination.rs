@@ -26,7 +26,7 @@ pub fn stalled_flow(hosts: &[Host]) -> Option<String> {
         for (level, flow) in daemon.flows.iter().enumerate() {
             let machine = flow.frame.machine();
             let work = flow.work.as_ref().filter(|work| work.visit == machine.visit());
-            let runs_child = work.is_some_and(|work| work.unit.is_none());
+            let runs_child = work.is_some_and(|work| work.operation.is_none());
             let has_child = level + 1 < daemon.flows.len();
             let idle = machine.is_working() && work.is_none();
             if idle || runs_child != has_child || machine.is_ended() {

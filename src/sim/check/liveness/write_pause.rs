@@ -118,7 +118,12 @@ fn of_holder(world: &World, state: &ClusterState, holder: &Host) -> Cause {
     if server.last_transfer.is_some() {
         let hands_over = matches!(
             holder.state(),
-            Some(State::SwitchingOver | State::ShuttingDown | State::SteppingDown)
+            Some(
+                State::SwitchingOver
+                    | State::ShuttingDown
+                    | State::FailingOverAtStop
+                    | State::SteppingDown
+            )
         );
         let is_needed = hands_over && !has_successor(world, state, holder, &others);
         return if is_needed { Cause::Successor } else { Cause::Receiver };

@@ -74,9 +74,11 @@ pub(crate) fn ended_needlessly(world: &mut World) -> Option<String> {
 }
 
 fn first_watch(world: &World, step: &Running) -> Watch {
-    let serves_stop = world.hosts[step.node].state() == Some(State::ShuttingDown)
-        || step.kind == Kind::Checkpoint
-            && world.hosts[step.node].daemon.as_ref().is_some_and(|it| it.requests.stop);
+    let serves_stop = matches!(
+        world.hosts[step.node].state(),
+        Some(State::ShuttingDown | State::FailingOverAtStop)
+    ) || step.kind == Kind::Checkpoint
+        && world.hosts[step.node].daemon.as_ref().is_some_and(|it| it.requests.stop);
     let (lease, began_as_standby) = (world.checks.lease, world.checks.is_standby_cluster());
     Watch { lease, began_as_standby, serves_stop, orders: orders(world), ..Watch::default() }
 }
@@ -117,7 +119,8 @@ fn precedes_no_stop(world: &World, host: &Host) -> bool {
     let stops = requests.stop && !cluster.is_paused();
     let is_requested = stops || requests.restart || cluster.failover.is_some();
     !is_requested && daemon.flows.len() == 1 && cluster.cutover().is_none_or(|it| !it.is_active())
-        || host.state() == Some(State::Rejoining) && cannot_follow(world, host)
+        || matches!(host.state(), Some(State::AwaitingLeader | State::Rejoining))
+            && cannot_follow(world, host)
 }
 
 /// Returns true while a fault can make the step fail or keeps the daemon from measuring it.
@@ -226,7 +229,10 @@ fn has_lost_source(world: &World, step: &Running, watch: &Watch) -> bool {
         let serves = remote.is_available() && (remote.writable || step.kind != Kind::Rewind);
         // Only the leader of a cluster that remains a standby cluster copies the other site.
         let hands_over = watch.orders.0.is_some()
-            && world.hosts[step.node].state() == Some(State::ReleasingLease);
+            && matches!(
+                world.hosts[step.node].state(),
+                Some(State::ReleasingLease | State::FailingOver)
+            );
         let remains_leader = watch.lease == world.checks.lease && !hands_over;
         return !serves || !world.checks.only_follows() || !remains_leader;
     }

@@ -42,8 +42,8 @@ pub fn operation_begins(checks: &mut Checks, host: &Host, operation: &Operation)
     // A node that has lost its state directory does not know about the pause.
     let is_known = promotion.node == host.raft_id;
     // After a resume, a stopping daemon also stops PostgreSQL, although the pause has not ended yet.
-    let shuts_down =
-        host.state() == Some(State::ShuttingDown) && !daemon.core.cluster().pause_is_active();
+    let shuts_down = matches!(host.state(), Some(State::ShuttingDown | State::FailingOverAtStop))
+        && !daemon.core.cluster().pause_is_active();
     let is_requested =
         shuts_down || host.state().is_some_and(|state| REQUESTED_STATES.contains(&state));
     let stops = matches!(operation, Operation::StopPostgres { .. });
@@ -74,12 +74,12 @@ fn paused(host: &Host) -> Option<(u64, u64)> {
 /// leader whose lease expired before its guard was suspended.
 fn check_no_unrequested_change(checks: &mut Checks, host: &Host, operation: &Operation) {
     let Some(idle_in) = checks.rested.get(&host.raft_id).copied() else { return };
-    let carries_out =
-        |state: State| REQUESTED_STATES.contains(&state) || state == State::SwitchingOver;
+    let carries_out = |state: State| {
+        REQUESTED_STATES.contains(&state)
+            || matches!(state, State::SwitchingOver | State::FailingOver)
+    };
     let is_over = paused(host) != Some(idle_in) || is_past_in_the_log(checks, idle_in);
-    let root = host.daemon.as_ref().and_then(|daemon| daemon.flows.first());
-    let fails_over = root.is_some_and(|it| it.frame.machine().state() == "failing_over");
-    if is_over || fails_over || host.state().is_some_and(carries_out) {
+    if is_over || host.state().is_some_and(carries_out) {
         checks.rested.remove(&host.raft_id);
         return;
     }

@@ -8,7 +8,8 @@ use surus_pure::cluster::rollout::{
     self, Change, Next, Options, Stage, Status, Step, Turn, Wait, Way,
 };
 use surus_pure::flow::cutover::Event;
-use surus_pure::node::cutover_part::{Assignment, Cue, Part};
+use surus_pure::node::cutover_part::Cue;
+use surus_pure::operation::{Assignment, Part};
 
 pub fn cutover_event(b: &mut Bytes) -> Event {
     any_variant!(b, Event: SituationChanged(cutover_cue(b)), PostgresDied)

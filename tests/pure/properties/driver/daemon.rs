@@ -14,7 +14,7 @@ use surus_pure::config;
 use surus_pure::flow::any::correction::{Correction, Sections, correction};
 use surus_pure::flow::any::{self as flows, Local};
 use surus_pure::machine::any::{Answer, AnyJournal, JournalEntry, Occurrence};
-use surus_pure::machine::stack::{ChildOf, Directive, Frame, Order, directives};
+use surus_pure::machine::stack::{ChildOf, Directive, Frame};
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report};
 use surus_pure::problem::Problem;
@@ -79,9 +79,11 @@ impl Daemon {
         Frame::node(None, journal.appended.to_string(), &mut journal).expect(WRITTEN);
         let mut record = journal.read(flows::NODE).expect("the node flow has started");
         record["to"] = "initialising".into();
-        let (_, mut orders) =
+        let (_, mut directives) =
             Frame::node(Some(record), String::new(), &mut journal).expect(WRITTEN);
-        let Order::RunFlow { child_of, .. } = orders.remove(0) else { panic!("expected a child") };
+        let Directive::RunFlow { child_of, .. } = directives.remove(0) else {
+            panic!("expected a child")
+        };
         let root = (input, child_of);
         let mut daemon = Daemon { root, local, stack: Vec::new(), journal, entries: Vec::new() };
         daemon.spawn(daemon.root.clone(), Cause::Start);
@@ -132,8 +134,8 @@ impl Daemon {
         let Actor { frame, end: None, .. } = &mut self.stack[top] else { return };
         let from = frame.machine().state();
         let moved = frame.occurred(Occurrence::Situation(situation), &mut self.journal);
-        let orders = moved.expect(WRITTEN).map(|it| it.orders).unwrap_or_default();
-        self.execute(top, from, Cause::Situation(situation.clone()), orders);
+        let directives = moved.expect(WRITTEN).map(|it| it.directives).unwrap_or_default();
+        self.execute(top, from, Cause::Situation(situation.clone()), directives);
     }
 
     /// Applies a change of the `bootstrap` section to the innermost flow.
@@ -145,7 +147,7 @@ impl Daemon {
         match correction(frame.machine(), Some(old), new) {
             Some(Correction::Interrupt) => self.finish(top, result),
             Some(Correction::Abandon) => {
-                self.execute(top, state, Cause::Abandon, vec![Order::End(result)]);
+                self.execute(top, state, Cause::Abandon, vec![Directive::End(result)]);
             }
             None => {}
         }
@@ -164,11 +166,11 @@ impl Daemon {
     fn spawn(&mut self, child: (FlowInput, ChildOf), cause: Cause) {
         let last = self.journal.read(flows::id_of(&child.0));
         let own = (self.journal.appended.to_string(), self.local.clone());
-        let (frame, orders) = Frame::child(child, last, own, &mut self.journal).expect(WRITTEN);
+        let (frame, directives) = Frame::child(child, last, own, &mut self.journal).expect(WRITTEN);
         assert_eq!(frame.is_resumed(), cause == Cause::Restart);
         let state = frame.machine().state();
         self.stack.push(Actor { frame, operation: None, timers: vec![], stale: vec![], end: None });
-        self.execute(self.stack.len() - 1, state, cause, orders);
+        self.execute(self.stack.len() - 1, state, cause, directives);
     }
 
     fn deliver_stale(&mut self, random: &mut Random) {
@@ -200,19 +202,25 @@ impl Daemon {
         };
         let moved = frame.answer(answer, &mut self.journal).expect(WRITTEN);
         let moved = moved.expect("a current answer causes a transition");
-        self.execute(level, moved.from, cause, moved.orders);
+        self.execute(level, moved.from, cause, moved.directives);
     }
 
-    /// Executes the orders of a step, and records the step.
-    fn execute(&mut self, level: usize, from: &'static str, cause: Cause, orders: Vec<Order>) {
+    /// Executes the directives of a step, and records the step.
+    fn execute(
+        &mut self,
+        level: usize,
+        from: &'static str,
+        cause: Cause,
+        directives: Vec<Directive>,
+    ) {
         // Every step of a parent leaves the state that runs the child.
         self.stack.truncate(level + 1);
         let actor = &mut self.stack[level];
         let during = actor.operation.clone().map(|(_, operation)| operation);
         let is_input = !matches!(cause, Cause::Start | Cause::Restart | Cause::Abandon);
-        let entered = is_input && !orders.is_empty();
+        let entered = is_input && !directives.is_empty();
         let (mut begins, mut timers, mut child) = (None, Vec::new(), None);
-        for directive in directives(&mut actor.frame, orders) {
+        for directive in directives {
             match directive {
                 Directive::Cancel => {
                     actor.stale.append(&mut actor.timers);
@@ -221,9 +229,7 @@ impl Daemon {
                         actor.stale.extend(results.map(|result| Answer::of(visit, result)));
                     }
                 }
-                Directive::Begin { visit, work } => {
-                    begins = Some((visit, work.operation().expect("an operation").clone()));
-                }
+                Directive::Begin { visit, operation } => begins = Some((visit, operation)),
                 Directive::RunFlow { visit, input, child_of } => {
                     begins = Some((visit, Operation::Run(input.clone())));
                     child = Some((input, child_of));

@@ -44,7 +44,7 @@ pub async fn checkpoint(context: &NodeContext) -> Result<Report, Problem> {
     Ok(Report::At { timeline: control.timeline, lsn: control.checkpoint })
 }
 
-/// Executes [`WorkUnit::WriteBuffers`](surus_pure::operation::WorkUnit::WriteBuffers).
+/// Executes [`Operation::WriteBuffers`](surus_pure::operation::Operation::WriteBuffers).
 pub(crate) async fn write_buffers(context: &NodeContext) -> Result<Report, Problem> {
     if background_outcome(context).is_none() && writes_buffers_first(&context.own_facts()) {
         let step = RunningStep::begin(Step::Checkpoint);

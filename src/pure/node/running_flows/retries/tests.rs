@@ -90,7 +90,10 @@ impl Replica {
         self.now += ms;
         self.enter("inspecting", Directive::Cancel);
         self.enter("deciding", Directive::Cancel);
-        let start = Directive::Begin { visit: 1, work: WorkUnit::AwaitLeader(Source::default()) };
+        let start = Directive::Begin {
+            visit: 1,
+            operation: Operation::AwaitLeader { source: Source::default() },
+        };
         self.enter("awaiting_leader", start.clone()) == start
     }
 
