@@ -35,13 +35,13 @@ pub fn run(args: Vec<OsString>) -> i32 {
 
 /// Runs `surus ctl` under the program name `called_as`, and returns the exit code.
 pub fn run_ctl(args: Vec<OsString>, called_as: &str) -> i32 {
-    ctl::run_as(help::ctl_command(called_as), args, called_as)
+    ctl::run(help::ctl_command(called_as), args, called_as)
 }
 
 /// Runs `surus barman` with the arguments that follow `barman`, and returns the exit code.
 pub fn run_barman(args: &[OsString]) -> i32 {
     let args: Vec<String> = args.iter().map(|arg| arg.to_string_lossy().into_owned()).collect();
-    barman::run_as(help::barman_command(), &args)
+    barman::run(help::barman_command(), &args)
 }
 
 /// Returns true if the arguments select `surus run`.

@@ -20,7 +20,7 @@ pub(crate) mod testing;
 use std::ffi::OsString;
 use std::iter;
 
-use clap::{Command, CommandFactory, FromArgMatches};
+use clap::{Command, FromArgMatches};
 
 pub use self::args::DoctorAlone;
 use self::args::Task;
@@ -62,12 +62,9 @@ pub(crate) type Outcome<T = ()> = Result<T, Stop>;
 ///
 /// `args` are the arguments after the command name, and `called_as` is the command name to use in
 /// messages.
-pub fn run(args: Vec<OsString>, called_as: &str) -> i32 {
-    run_as(Arguments::command(), args, called_as)
-}
-
-/// Like [`run`], but parses with `command`, to which the caller may have added help texts.
-pub(crate) fn run_as(command: Command, args: Vec<OsString>, called_as: &str) -> i32 {
+///
+/// `command` is the parser, to which the caller may have added help texts.
+pub(crate) fn run(command: Command, args: Vec<OsString>, called_as: &str) -> i32 {
     input::with_argument_hint(args, |args| {
         let argv = iter::once(OsString::from(called_as)).chain(args);
         let parsed = matches(command.bin_name(called_as.to_owned()), argv)

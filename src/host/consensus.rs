@@ -23,8 +23,7 @@ use actix::prelude::*;
 use tokio::sync::{mpsc, oneshot, watch};
 
 pub use mailbox::{
-    CoreInput, GiveUpVote, PeerNotification, Propose, SetMember, SetPki, Tick, WatchdogOpened,
-    Written, run_ticker,
+    CoreInput, GiveUpVote, PeerNotification, Propose, SetMember, SetPki, WatchdogOpened, Written,
 };
 pub(crate) use mailbox::{OtherClusters, ProposeEntry};
 pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
@@ -197,7 +196,7 @@ impl Consensus {
                 Output::Changed => changed = true,
                 Output::Keys(keys) => self.peers.set_known_keys(keys),
                 Output::Halt(reason) => {
-                    if consensus::has_forked_log(&self.core) {
+                    if self.core.has_forked_log() {
                         forked_log::record();
                     }
                     self.await_guard();
@@ -234,7 +233,7 @@ impl Consensus {
             return;
         }
         if let ConsensusEvent::Applied { index, .. } = event
-            && consensus::has_missed(&self.core, *index)
+            && self.core.has_missed(*index)
         {
             return tracing::debug!("while this node was absent: {event}");
         }

@@ -251,14 +251,6 @@ impl Client {
     }
 }
 
-/// Returns the address to which [`Client::change`] would send its request.
-///
-/// # Errors
-/// Returns an error if no member responds.
-pub fn reachable_endpoint(client: &Client) -> Result<String, Problem> {
-    client.reachable_endpoint()
-}
-
 /// Returns true if credentials affect the response. Other reads omit them, so that no password is
 /// sent to a member that has not been authenticated yet.
 fn depends_on_login(method: &str, path: &str) -> bool {

@@ -5,7 +5,7 @@ mod promises;
 mod recorded;
 mod reports;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
@@ -49,52 +49,6 @@ pub struct ReceivedFacts {
     pub facts: Shared<Facts>,
     /// Arrival time of the last facts that came directly from the member, on this node's clock.
     pub heard_at: Millis,
-}
-
-/// Minimum time without a report, in ms, after which a member is considered unreachable.
-const SILENCE_MS_MIN: Millis = 10_000;
-
-impl ReceivedFacts {
-    /// Returns true if the facts are at most 10 s or three `loop_wait` old.
-    ///
-    /// This function, [`silent`], [`absent`] and [`others`] are kept for API compatibility. In the
-    /// daemon, a report expires after `ttl` instead.
-    pub fn is_fresh(&self, now: Millis, loop_wait_ms: Millis) -> bool {
-        now <= self.heard_at + SILENCE_MS_MIN.max(3 * loop_wait_ms)
-    }
-}
-
-/// Returns the members whose latest facts are too old to be used for decisions.
-pub fn silent(
-    facts: &BTreeMap<RaftId, ReceivedFacts>,
-    now: Millis,
-    loop_wait_ms: Millis,
-) -> Vec<RaftId> {
-    let old = facts.iter().filter(|(_, report)| !report.is_fresh(now, loop_wait_ms));
-    old.map(|(id, _)| *id).collect()
-}
-
-/// Returns the other members that have sent no recent facts.
-pub fn absent(
-    own: RaftId,
-    cluster: &ClusterState,
-    facts: &BTreeMap<RaftId, ReceivedFacts>,
-    now: Millis,
-    loop_wait_ms: Millis,
-) -> BTreeSet<RaftId> {
-    let is_reachable = |id: &RaftId| facts.get(id).is_some_and(|h| h.is_fresh(now, loop_wait_ms));
-    cluster.members.keys().filter(|id| **id != own && !is_reachable(id)).copied().collect()
-}
-
-/// Returns the other members' latest facts, if they are recent enough for decisions.
-pub fn others(
-    own: RaftId,
-    facts: &BTreeMap<RaftId, ReceivedFacts>,
-    now: Millis,
-    loop_wait_ms: Millis,
-) -> Vec<&Facts> {
-    let fresh = facts.iter().filter(|(_, report)| report.is_fresh(now, loop_wait_ms));
-    fresh.filter(|(id, _)| **id != own).map(|(_, report)| &*report.facts).collect()
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

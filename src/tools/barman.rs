@@ -107,12 +107,9 @@ enum OperationOutcome {
 }
 
 /// Runs `surus barman` with the arguments that follow `barman`, and returns the exit code.
-pub fn run(arguments: &[String]) -> i32 {
-    run_as(BarmanArgs::command(), arguments)
-}
-
-/// Like [`run`], but parses with `command`, to which the caller may have added help texts.
-pub(crate) fn run_as(command: Command, arguments: &[String]) -> i32 {
+///
+/// `command` is the parser, to which the caller may have added help texts.
+pub(crate) fn run(command: Command, arguments: &[String]) -> i32 {
     let known = known_arguments(arguments);
     let switches = known.iter().any(|arg| arg == "config-switch");
     let names = std::iter::once(String::from("surus barman")).chain(known);

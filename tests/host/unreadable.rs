@@ -46,7 +46,7 @@ async fn unreadable_timeline_history_is_preserved() {
     let own = server.data_dir.join("pg_wal/00000003.history");
     fs::write(own, "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
     let older = make_unreadable(server.data_dir.join("pg_wal/00000002.history"));
-    assert!(server.archive_histories_up_to(3, &Archiving::Off).await.is_err());
+    assert!(server.archive_histories_up_to(3, &Archiving::Off, None, None).await.is_err());
     assert!(is_untouched(&older));
     assert!(server.wal().history_text(2).is_err());
 }

@@ -55,7 +55,10 @@ fn write_archived_history(server: &Server, timeline: u32, history: &str) {
 async fn archive_below(server: &Server, timeline: u32, history: &str) -> HistoryArchiving {
     write_archived_history(server, timeline, history);
     let archiving = server.archiving().await.expect("the server responds");
-    server.archive_histories_up_to(timeline, &archiving).await.expect("pg_wal is usable")
+    server
+        .archive_histories_up_to(timeline, &archiving, None, None)
+        .await
+        .expect("pg_wal is usable")
 }
 
 async fn wait_for_file(path: &Path) {
@@ -94,7 +97,7 @@ async fn archiver_gets_history_of_every_skipped_id() {
     restart_with(&server, "on", &format!("cp %p {}/%f", archive.display()), Signal::None).await;
     write_archived_history(&server, 80, "1\t0/3\ta\n");
     // Surus makes the same requests whether the archiver calls a library or a command.
-    let outcome = server.archive_histories_up_to(80, &Archiving::Library).await;
+    let outcome = server.archive_histories_up_to(80, &Archiving::Library, None, None).await;
     assert_eq!(outcome, Ok(HistoryArchiving::Whole));
     assert!((2..80).all(|number| archive.join(format!("{number:08X}.history")).exists()));
 }
@@ -117,7 +120,7 @@ async fn archiver_of_primary_or_standby_takes_retained_wal() {
         server.preserve_unarchived(names, Originals::Stay).await.expect("retained");
         fs::remove_file(server.data_dir.join("pg_wal").join(&names[0])).expect("removed");
         restart_with(&server, "always", &command, signal).await;
-        let outcome = server.archive_preserved(&Archiving::Library, LONG, &mut String::new()).await;
+        let outcome = server.archive_preserved(None, LONG, &mut String::new()).await;
         assert_eq!(outcome.expect("offered").archived, names);
         assert!(names.iter().all(|name| archive.join(name).exists()));
     }

@@ -197,13 +197,13 @@ async fn hung_recovery_end_command_is_detected_and_bypassed() {
     first.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     let second = Duration::from_secs(1);
     tokio::select! {
-        promoted = replica.promote(LONG) => panic!("{promoted:?}"),
+        promoted = replica.promote(None, LONG) => panic!("{promoted:?}"),
         _ = replica.restore_command_hangs(second) => panic!("the hung command is not restore_command"),
         _ = replica.recovery_end_command_hangs(2 * second) => {}
     }
     replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     replica.start(&files(&replica, None), LONG, Ready::ReadWrite).await.expect("start");
-    assert_eq!(replica.promote(LONG).await.expect("the server is promoted").0, 2);
+    assert_eq!(replica.promote(None, LONG).await.expect("the server is promoted").0, 2);
     assert_eq!(sql(&replica, "SELECT x FROM t").await.as_deref(), Some("1"));
     assert_eq!(run_count(&replica.data_dir.join("ran")), 1);
 }

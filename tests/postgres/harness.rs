@@ -93,7 +93,7 @@ impl Fixture {
             async { server.initdb(&options, "boss", password.as_ref()).await.expect("initdb") };
         template::copy_or_create(&server.bin_dir, &server.data_dir, initdb).await;
         server.start(&files(&server, None), LONG, Ready::ReadWrite).await.expect("start");
-        server.create_roles(&roles()).await.expect("roles");
+        server.create_roles(&roles(), &[]).await.expect("roles");
         server
     }
 

@@ -159,19 +159,15 @@ async fn replica_is_copied_streams_and_is_promoted() {
     let sender = facts_when(&primary, |f| !f.replication.is_empty()).await;
     assert_eq!(sender.replication[0].usename, "replicator");
     assert!(!replica.inspect().await.expect("look").running_as_primary);
-    // A promotion is abandoned if neither of these two values advances.
-    let (position, segment) = replica.replay_progress().await;
-    assert!(position.is_some_and(|position| position.0 > 0), "{position:?}");
-    assert!(segment.as_ref().is_some_and(|name| name.len() == 24), "{segment:?}");
 
-    let (timeline, lsn) = replica.promote(LONG).await.expect("promoted");
+    let (timeline, lsn) = replica.promote(None, LONG).await.expect("promoted");
     assert_eq!(timeline, 2);
     assert!(lsn >= before.receive_lsn);
     sql(&replica, "CREATE TABLE written (x int)").await;
     let after = facts(&replica).await;
     assert_eq!((after.in_recovery, after.timeline), (false, 2));
     assert!(replica.inspect().await.expect("look").running_as_primary);
-    assert_eq!(replica.promote(LONG).await.expect("again").0, 2);
+    assert_eq!(replica.promote(None, LONG).await.expect("again").0, 2);
     let after_restart = PostmasterTracker::with_state_dir(fixture.dir.path());
     let pid = after_restart
         .recorded_pid()
@@ -204,7 +200,7 @@ async fn hung_restore_command_is_detected_and_bypassed() {
     facts_when(&replica, |facts| facts.replication_state.as_deref() != Some("streaming")).await;
     std::fs::write(&stuck, "").expect("written");
     let child = tokio::select! {
-        promoted = replica.promote(LONG) => panic!("{promoted:?}"),
+        promoted = replica.promote(None, LONG) => panic!("{promoted:?}"),
         child = replica.restore_command_hangs(Duration::from_secs(1)) => child,
     };
     let name =
@@ -213,7 +209,7 @@ async fn hung_restore_command_is_detected_and_bypassed() {
     let stopped = replica.stop(StopMode::Fast, Some(LONG)).await.expect("stopped");
     assert_eq!((stopped.by, stopped.clean), (StoppedBy::Fast, true));
     replica.start(&files(&replica, Some(&primary)), LONG, Ready::Accepting).await.expect("start");
-    assert_eq!(replica.promote(LONG).await.expect("promoted").0, 2);
+    assert_eq!(replica.promote(None, LONG).await.expect("promoted").0, 2);
 }
 
 /// Replay waits for conflicting queries, without a limit on servers that are configured to let
@@ -242,7 +238,7 @@ async fn promotion_does_not_wait_for_conflicting_standby_queries() {
     let busy = session(&replica).await;
     let reads = async { while busy.run("SELECT pg_catalog.pg_sleep(0.1)").await.is_ok() {} };
     let promoted = tokio::select! {
-        promoted = replica.promote(LONG) => promoted,
+        promoted = replica.promote(None, LONG) => promoted,
         never = replica.terminate_conflicting_sessions() => match never {},
         () = reads => panic!("a session with short transactions does not block replay and must not be terminated"),
     };
@@ -304,7 +300,7 @@ async fn disconnected_standby_reports_its_timeline() {
     // the next leader did could not follow that leader.
     let sends = |facts: &SqlFacts| facts.replication.iter().any(|one| one.state == "streaming");
     facts_when(&next, sends).await;
-    assert_eq!(next.promote(LONG).await.expect("promoted").0, 2);
+    assert_eq!(next.promote(None, LONG).await.expect("promoted").0, 2);
     sql(&next, "CREATE TABLE written AS SELECT 1").await;
     let end = facts(&next).await.flush_lsn;
     let caught_up = facts_when(&third, |f| f.receive_lsn >= end && f.timeline == 2).await;
@@ -407,7 +403,7 @@ async fn diverged_primary_is_rewound() {
     let two = fixture.replica("two", &one).await;
     let streaming = |f: &SqlFacts| f.replication_state.as_deref() == Some("streaming");
     facts_when(&two, streaming).await;
-    two.promote(LONG).await.expect("promoted");
+    two.promote(None, LONG).await.expect("promoted");
     two.checkpoint().await.expect("checkpoint");
     sql(&one, "CREATE TABLE lost AS SELECT 1 AS x").await;
     sql(&two, "CREATE TABLE kept AS SELECT 1 AS x").await;
@@ -418,13 +414,13 @@ async fn diverged_primary_is_rewound() {
     assert!(one.check_divergence(&leader, None).await.expect("verdict").yes);
 
     let unreachable = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
-    assert!(one.rewind(&unreachable, &[], LONG).await.is_err());
+    assert!(one.rewind_once(&unreachable, &[], LONG).await.is_err());
     assert_eq!(
         one.data().unfinished(),
         Ok(None),
         "nothing was changed, so the data is not marked incomplete"
     );
-    one.rewind(&remote(&two, "rewinder"), &[], LONG).await.expect("rewound");
+    one.rewind_once(&remote(&two, "rewinder"), &[], LONG).await.expect("rewound");
     let from = remote(&two, "replicator");
     one.write_passfile(&from.passfile).await.expect("passfile");
     one.start(&files(&one, Some(&two)), LONG, Ready::Accepting).await.expect("start");
@@ -474,10 +470,10 @@ async fn base_backup_is_never_crash_recovered() {
     let control = three.data_dir.join("global/pg_control");
     let before = std::fs::read(&control).expect("read the control file");
     facts_when(&two, |f| f.replication_state.as_deref() == Some("streaming")).await;
-    two.promote(LONG).await.expect("promoted");
+    two.promote(None, LONG).await.expect("promoted");
     two.checkpoint().await.expect("checkpoint");
     let error = three
-        .rewind(&remote(&two, "rewinder"), &[], LONG)
+        .rewind_once(&remote(&two, "rewinder"), &[], LONG)
         .await
         .expect_err("a base backup is not a crashed server");
     assert!(error.says("backup_label"), "{error}");
@@ -506,13 +502,13 @@ async fn timeline_id_collision_is_detected() {
     let three = fixture.replica("three", &one).await;
     let streaming = |f: &SqlFacts| f.replication_state.as_deref() == Some("streaming");
     facts_when(&two, streaming).await;
-    two.promote(LONG).await.expect("promoted");
+    two.promote(None, LONG).await.expect("promoted");
     sql(&two, "CREATE TABLE lost AS SELECT 1 AS x").await;
     two.checkpoint().await.expect("checkpoint");
     sql(&one, "CREATE TABLE kept AS SELECT 1 AS x").await;
     let end = facts(&one).await.flush_lsn;
     facts_when(&three, |f| f.receive_lsn >= end).await;
-    three.promote(LONG).await.expect("promoted");
+    three.promote(None, LONG).await.expect("promoted");
     three.checkpoint().await.expect("checkpoint");
     two.stop(StopMode::Fast, None).await.expect("stop");
 
@@ -528,7 +524,7 @@ async fn timeline_id_collision_is_detected() {
 
     let four = fixture.replica("four", &three).await;
     facts_when(&four, streaming).await;
-    assert_eq!(four.promote(LONG).await.expect("promoted").0, 3);
+    assert_eq!(four.promote(None, LONG).await.expect("promoted").0, 3);
     four.checkpoint().await.expect("checkpoint");
     let leader = two.lineage(&remote(&four, "replicator")).await.expect("lineage");
     assert!(two.check_divergence(&leader, None).await.expect("verdict").yes);

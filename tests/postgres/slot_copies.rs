@@ -68,10 +68,10 @@ async fn copied_slot_misses_no_changes_with_long_transactions() {
     let end = facts(&one).await.flush_lsn;
     facts_when(&two, |facts| facts.replay_lsn >= end).await;
     one.stop(StopMode::Immediate, None).await.expect("stop");
-    two.promote(LONG).await.expect("promoted");
+    two.promote(None, LONG).await.expect("promoted");
     sql(&two, "INSERT INTO t SELECT generate_series(4, 6)").await;
     assert_eq!(consume(&two).await, 6);
-    let outdated = two.advance_logical_slot("cdc", "postgres", end).await;
+    let outdated = two.advance_logical_slot(&mut Default::default(), "cdc", "postgres", end).await;
     assert_eq!(outdated, Ok(()), "the consumer has moved the slot further");
 }
 
@@ -107,6 +107,6 @@ async fn slot_for_conflict_detection_exists_only_on_a_primary() {
     let standby = ConfFiles { signal: Signal::Standby, ..files(&one, None) };
     one.start(&standby, LONG, Ready::Accepting).await.expect("start");
     assert_eq!(facts(&one).await.slots, []);
-    one.promote(LONG).await.expect("promoted");
+    one.promote(None, LONG).await.expect("promoted");
     facts_when(&one, |facts| facts.slots.len() == 1).await;
 }

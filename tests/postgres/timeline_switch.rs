@@ -52,6 +52,6 @@ async fn standby_with_incomplete_first_segment_is_promoted() {
         log.contains("new target timeline is 2")
     };
     facts_when(&standby, |_| has_switched()).await;
-    assert_eq!(standby.promote(LONG).await.expect("promoted").0, 3);
+    assert_eq!(standby.promote(None, LONG).await.expect("promoted").0, 3);
     assert_eq!(sql(&standby, "SELECT count(*) FROM t").await.as_deref(), Some("10000"));
 }

@@ -93,7 +93,7 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     }
     if reports.is_empty() {
         // Neither a witness nor a node that has not joined a cluster lists itself.
-        let endpoint = surus_host::rest_client::reachable_endpoint(client)?;
+        let endpoint = client.reachable_endpoint()?;
         reports.push(parse_findings(&query(client, &endpoint)?)?);
     }
     reports.extend(isolated.into_iter().flatten());

@@ -1,7 +1,5 @@
 //! `surus dump`: prints the state and the history of a running daemon, or reads those of a stopped
 //! daemon from its files. The output is safe to publish.
-use std::ffi::OsString;
-use std::iter;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
@@ -44,15 +42,6 @@ enum Format {
     #[default]
     Pretty,
     Json,
-}
-
-/// Runs `surus dump` with the arguments that follow the subcommand, and returns the exit code.
-pub fn run(args: Vec<OsString>) -> i32 {
-    let argv = iter::once(OsString::from("surus dump")).chain(args);
-    match Arguments::try_parse_from(argv) {
-        Ok(arguments) => crate::ctl::exit_code(perform(&arguments)),
-        Err(error) => crate::ctl::print_usage(&error),
-    }
 }
 
 pub(crate) fn perform(arguments: &Arguments) -> Outcome {

@@ -10,7 +10,6 @@ use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt, steps};
-use surus_host::rest_client::reachable_endpoint;
 use surus_pure::cluster::progress::Step;
 use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::preflight::Report;
@@ -330,7 +329,7 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
             body[key] = true.into();
         }
     }
-    let (base, path) = (reachable_endpoint(client)?, format!("/{}", request.action));
+    let (base, path) = (client.reachable_endpoint()?, format!("/{}", request.action));
     let phases = Steps::show(client);
     let answer = steps::post(client, &base, &path, &body);
     drop(phases);

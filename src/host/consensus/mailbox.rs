@@ -10,7 +10,6 @@ use tokio::sync::oneshot;
 use super::{Consensus, KEYS_WRITTEN};
 use crate::fatal::{NOTICE_TIME, fence};
 use crate::os::clock;
-use crate::os::ticker::Ticker;
 use crate::peer::{Access, PeerEvent, Pki};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -19,11 +18,6 @@ use surus_pure::consensus::io::Input;
 use surus_pure::consensus::propose_entry;
 use surus_pure::doctor::disk::report_exit;
 use surus_pure::problem::Problem;
-
-/// A timer tick. The response is the time until the next tick.
-#[derive(Message)]
-#[rtype(result = "Duration")]
-pub struct Tick;
 
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -78,26 +72,6 @@ impl Handler<OtherClusters> for Consensus {
     type Result = MessageResult<OtherClusters>;
     fn handle(&mut self, _: OtherClusters, _: &mut Self::Context) -> Self::Result {
         MessageResult(self.peers.other_clusters())
-    }
-}
-
-impl Handler<Tick> for Consensus {
-    type Result = MessageResult<Tick>;
-    fn handle(&mut self, _: Tick, _: &mut Self::Context) -> Self::Result {
-        self.handle_input(Input::Tick);
-        MessageResult(Duration::from_millis(self.core.tick_every()))
-    }
-}
-
-/// Sends ticks at the interval that consensus requests, until its actor stops. The daemon does not
-/// use this function, which is part of the released API.
-pub async fn run_ticker(consensus: Recipient<Tick>, mut ticker: Ticker) {
-    while consensus.connected() {
-        let ticked = ticker.tick().await;
-        let Ok(every) = consensus.send(Tick).await else { return };
-        if let Err(error) = ticked.and_then(|()| ticker.set(every)) {
-            fence("the consensus timer failed", &error);
-        }
     }
 }
 

@@ -80,10 +80,10 @@ pub async fn start(parts: Parts) -> Result<Addr<Consensus>, Problem> {
 fn new_core(parts: &Parts, options: Options) -> surus_pure::consensus::Consensus {
     let mut core = surus_pure::consensus::Consensus::new(options);
     if parts.config.raft.requires_all_partners {
-        surus_pure::consensus::require_all_partners(&mut core);
+        core.require_all_partners();
     }
     match saved_bounds::read(&parts.config.raft.data_dir) {
-        Ok(saved) => surus_pure::consensus::restore_bounds(&mut core, saved),
+        Ok(saved) => core.restore_bounds(saved),
         Err(problem) => tracing::warn!(
             "{problem}; the next election relies on the WAL positions that the other members have \
              saved; the file can be removed"

@@ -154,6 +154,6 @@ async fn peer_certificate_is_loaded_at_startup() {
     let (view, views) = watch::channel(Arc::<View>::default());
     let parts = Parts { view, ..parts(&dir.path().join("log"), &tls) };
     let consensus = start::start(parts).await.expect("consensus starts");
-    consensus.send(Tick).await.expect("the actor is running");
+    consensus.send(CoreInput(Input::Tick)).await.expect("the actor is running");
     assert!(views.borrow().raft.certificate_ends_at.is_some());
 }

@@ -1,42 +1,9 @@
-use std::cell::Cell;
 use std::pin::Pin;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{self, Wake, Waker};
 
 use super::peer_tests::node;
 use super::*;
-use crate::os::ticker::Ticker;
-
-/// A fake consensus that requests its next tick in an hour and counts the ticks that it receives.
-struct IdleConsensus(Rc<Cell<u32>>);
-
-impl Actor for IdleConsensus {
-    type Context = Context<Self>;
-}
-
-impl Handler<Tick> for IdleConsensus {
-    type Result = MessageResult<Tick>;
-    fn handle(&mut self, _: Tick, _: &mut Self::Context) -> Self::Result {
-        self.0.set(self.0.get() + 1);
-        MessageResult(Duration::from_secs(3600))
-    }
-}
-
-/// The tick rate depends on the effective ttl. At the rate for a longer ttl, an election would take
-/// longer than a lease lasts.
-#[actix::test]
-async fn ticks_follow_interval_requested_by_consensus() {
-    let ticks = Rc::new(Cell::new(0));
-    let consensus = IdleConsensus(ticks.clone()).start();
-    let ticker = Ticker::new(Duration::from_millis(1)).expect("a timer");
-    actix::spawn(run_ticker(consensus.recipient(), ticker));
-    while ticks.get() == 0 {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    assert_eq!(ticks.get(), 1);
-}
 
 /// Entries after a local snapshot may have been acknowledged and may exist in no other log. Entries
 /// that remain next to a leader's snapshot belong to a different history.

@@ -184,12 +184,13 @@ impl Guard {
 
     /// Allows `epoch` to write until `deadline` (CLOCK_BOOTTIME, ms). Returns once the guard has
     /// read the grant, normally after a few milliseconds.
+    #[cfg(feature = "testing")]
     pub fn arm(&self, epoch: u64, deadline: Millis) -> io::Result<()> {
         self.write_grant(epoch, deadline)?;
         self.wait_for_ack()
     }
 
-    /// First half of [`arm`](Guard::arm): writes the grant without waiting for the guard.
+    /// Allows `epoch` to write until `deadline`, without waiting for the guard.
     pub fn write_grant(&self, epoch: u64, deadline: Millis) -> io::Result<()> {
         let (armed, current_epoch) = (self.page.grant(), self.page.epoch.load(SeqCst));
         let grant =
@@ -201,7 +202,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Second half of [`arm`](Guard::arm): waits until the guard has read the page.
+    /// Waits until the guard has read the page.
     pub fn wait_for_ack(&self) -> io::Result<()> {
         if self.notify_and_wait(ACKNOWLEDGE_MAX) {
             return Ok(());
@@ -325,6 +326,7 @@ impl Guard {
 
     /// Returns true if the guard has observed the exit of this postmaster. The guard watches only
     /// while it is armed, and notices a new postmaster within a second.
+    #[cfg(feature = "testing")]
     pub fn is_postmaster_dead(&self, pid: u32) -> bool {
         self.page.postmaster_pid.load(SeqCst) == pid && self.page.postmaster_dead.load(SeqCst) != 0
     }

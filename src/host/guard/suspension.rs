@@ -58,26 +58,26 @@ pub(crate) fn instruct_guard(shared: &mut Deadline, core: &Consensus) {
     }
 }
 
-/// Returns true if the guard has found no way to suspend the current primary.
-pub fn cannot_suspend(guard: &Guard) -> bool {
-    let method = guard.page.suspension.method.load(SeqCst);
-    guard.armed().is_some() && method == Method::Unavailable as u64
-}
-
-/// Gives an order without consensus.
-#[cfg(feature = "testing")]
-pub fn give_order(guard: &Guard, order: Order) {
-    guard.page.suspension.give(order);
-    guard.page.notify();
-}
-
-/// Returns true if every process is suspended. Unlike the daemon, this does not wait for the guard.
-#[cfg(feature = "testing")]
-pub fn is_complete(guard: &Guard) -> bool {
-    guard.page.suspension.state() == State::Suspended
-}
-
 impl Guard {
+    /// Returns true if the guard has found no way to suspend the current primary.
+    pub fn cannot_suspend(&self) -> bool {
+        let method = self.page.suspension.method.load(SeqCst);
+        self.armed().is_some() && method == Method::Unavailable as u64
+    }
+
+    /// Gives an order without consensus.
+    #[cfg(feature = "testing")]
+    pub fn give_order(&self, order: Order) {
+        self.page.suspension.give(order);
+        self.page.notify();
+    }
+
+    /// Returns true if every process is suspended. Does not wait for the guard.
+    #[cfg(feature = "testing")]
+    pub fn is_fully_suspended(&self) -> bool {
+        self.page.suspension.state() == State::Suspended
+    }
+
     /// Returns true if the guard has suspended PostgreSQL. If the deadline has just passed, this
     /// blocks until the guard has acted, which normally takes a few milliseconds.
     pub(crate) fn has_suspended(&self) -> bool {

@@ -41,8 +41,8 @@ pub(crate) use for_patroni::leave_conninfo_for_patroni;
 pub use former_archive::{former_archive_is_obsolete, needs_former_archive};
 pub(crate) use overrides::may_be_set;
 pub use proposed::check_settings;
-pub(crate) use recovery::recovery_files_with;
-pub use recovery::{recovery_files, restored};
+pub(crate) use recovery::recovery_files;
+pub use recovery::restored;
 pub(super) use refused::omission;
 pub(crate) use sources::{StartLimits, kept_restore_command};
 

@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::node::NodeContext;
-use crate::node::config_files::{self, recovery_files_with, restored};
+use crate::node::config_files::{self, recovery_files, restored};
 use crate::node::diagnostics::adoption;
 use crate::node::state::copy_id;
 use crate::operations::recovery_target::{launch, options};
@@ -318,7 +318,7 @@ async fn prepare_recovery(
     if record.as_ref().is_some_and(|it| it.target.is_some() || it.must_reach_end) {
         server.resume_interrupted_recovery().await?;
     }
-    let mut files = recovery_files_with(context, server, method, mode.overrides()).await?;
+    let mut files = recovery_files(context, server, method, mode.overrides()).await?;
     if let Some(record) = &mut record {
         record.update(method, &server.control().await?.settings);
         files.arguments.extend(raised_arguments(&files.arguments, &record.limits));

@@ -110,7 +110,7 @@ async fn ensure_rebuild_possible(context: &NodeContext, removes: bool) -> Result
         return Ok(());
     }
     let checked =
-        preflight::for_replacement(context, &ReinitOptions::default(), removes).await.result();
+        preflight::for_rebuild(context, &ReinitOptions::default(), removes).await.result();
     checked.map_err(|why| problem!("keeping the data, because no new copy could be made: {why}"))
 }
 

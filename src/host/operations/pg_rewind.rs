@@ -114,7 +114,7 @@ async fn try_rewind(context: &Rc<NodeContext>, mut source: Source) -> Result<(),
     };
     let backoff = Cell::new(Backoff::new(context.backoff_conditions()));
     let may_retry = |problem| await_retry(context, problem, &backoff);
-    if let Err(failure) = server.rewind_with(program, RESTORE_MAX, is_lost, may_retry).await {
+    if let Err(failure) = server.rewind(program, RESTORE_MAX, is_lost, may_retry).await {
         let gone = source::transient_refusal(&own, &source).await;
         let found = server.inspect().await?;
         return Err(match gone {

@@ -314,7 +314,7 @@ async fn restart_and_promote(
         Restart::WithoutArchive => restart::restart_without_archive(context).await?,
         Restart::AsPrimary => {
             restart::restart_without_end_command(context).await?;
-            return Ok(context.server()?.promote(RECOVERY_MAX).await);
+            return Ok(context.server()?.promote(None, RECOVERY_MAX).await);
         }
     }
     // The restart has removed the files of the skipped timelines and may have changed the port.
@@ -333,7 +333,7 @@ async fn end_recovery(
     // Check again, because the guard may have exited during the preceding queries and writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     tokio::select! {
-        promoted = server.promote_with(session, RECOVERY_MAX) => promoted,
+        promoted = server.promote(session, RECOVERY_MAX) => promoted,
         never = server.terminate_conflicting_sessions() => match never {},
     }
 }

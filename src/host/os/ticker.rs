@@ -58,6 +58,7 @@ impl Ticker {
     ///
     /// # Errors
     /// Returns an error if the reactor is shutting down.
+    #[cfg(test)]
     pub async fn tick(&self) -> io::Result<()> {
         std::future::poll_fn(|task| self.poll_tick(task)).await
     }
@@ -71,7 +72,7 @@ impl Ticker {
         Ok(())
     }
 
-    /// Like [`Ticker::tick`], for use in a `poll` method.
+    /// Polls for the next tick, which is ready immediately if a tick was missed.
     pub(crate) fn poll_tick(&self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
             let mut ready = ready!(self.fd.poll_read_ready(task))?;

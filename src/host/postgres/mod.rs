@@ -12,7 +12,7 @@ use std::time::{Duration, SystemTime};
 use crate::log::warn_once::OrUnknown;
 use surus_pure::config::{BinNames, Secret};
 use surus_pure::postgres::guc::session_options::tool_options;
-use surus_pure::postgres::version::{MANAGED, Version};
+use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, problem};
 
 pub mod client;
@@ -120,6 +120,7 @@ impl std::fmt::Debug for Connection {
 }
 
 /// The binaries that a `bin_dir` must contain.
+#[cfg(feature = "testing")]
 const REQUIRED_BINARIES: [&str; 2] = ["postgres", "pg_controldata"];
 
 impl Server {
@@ -131,6 +132,7 @@ impl Server {
     /// Returns the configured binary directory, or else the first that contains the binaries. The
     /// search covers PATH and then the distributions' directories, newest version first. If `major`
     /// is given, the distributions' directories for it are searched before PATH.
+    #[cfg(feature = "testing")]
     pub fn find_bin_dir(configured: Option<&Path>, major: Option<u32>) -> Result<PathBuf, Problem> {
         let has_all = |dir: &PathBuf| REQUIRED_BINARIES.iter().all(|name| dir.join(name).is_file());
         if let Some(dir) = configured {
@@ -147,7 +149,10 @@ impl Server {
         }
         let path = std::env::var_os("PATH").unwrap_or_default();
         let mut dirs: Vec<PathBuf> = std::env::split_paths(&path).collect();
-        let majors: Vec<u32> = major.map_or_else(|| MANAGED.rev().collect(), |one| vec![one]);
+        let majors: Vec<u32> = major.map_or_else(
+            || surus_pure::postgres::version::MANAGED.rev().collect(),
+            |one| vec![one],
+        );
         let mut standard_dirs: Vec<PathBuf> = majors
             .iter()
             .flat_map(|major| {

@@ -88,7 +88,7 @@ async fn output_of_failed_command_is_hidden_from_unauthenticated_readers() {
         check(server.tool("psql").run().await.err(), ending);
         check(server.control().await.err(), ending);
         check(server.wal_from(1, Default::default()).await.err(), ending);
-        check(server.remote_slot_is_busy(&Default::default(), "slot").await.err(), ending);
+        check(server.remote_slot_state(&Default::default(), "slot").await.err(), ending);
     }
     let server = testing::with_programs(dir.path(), &[("psql", "echo hunter2; sleep 60")]);
     let hanging = server.tool("psql").timeout(Duration::from_secs(2));

@@ -44,6 +44,7 @@ const BACKLOG: i32 = 1024;
 /// # Errors
 /// Returns an error that names the address that cannot be bound or the TLS file that cannot be
 /// used.
+#[cfg(feature = "testing")]
 pub async fn serve(handle: Handle) -> io::Result<Server> {
     let config = current(&handle);
     let tls = Tls::of(&config).map_err(io::Error::other)?;

@@ -92,7 +92,7 @@ impl Client {
     }
 
     /// Returns the address of a reachable member, preferring a member that has a quorum.
-    pub(super) fn reachable_endpoint(&self) -> Result<String, Problem> {
+    pub fn reachable_endpoint(&self) -> Result<String, Problem> {
         let cluster = self.cluster()?;
         let members = &cluster["surus"]["members"];
         let node = cluster["surus"]["node"].as_str().unwrap_or_default();

@@ -141,7 +141,7 @@ impl Arbiter {
         }
         self.lease.end(lease.epoch);
         let name = ctx.name_of(lease.holder).unwrap_or("the holder");
-        let reason = Cause::Unreachable.expiry_reason(name, lease.ttl_ms);
+        let reason = Cause::Unreachable.expiry_reason(name, lease.ttl_ms, "");
         let last = Some(seen.last_leader(ctx.cluster))
             .filter(|last| last.epoch == lease.epoch && last.on > 0);
         let judged_at = (ctx.cluster.last_pause > 0).then_some(ctx.cluster.applied);

@@ -31,33 +31,33 @@ pub fn propose_entry(core: &mut Consensus, now: Millis, ticket: u64, entry: LogE
     core.step(now, |core| core.propose(ticket, entry))
 }
 
-/// Applies `raft.require_all_partners`. Call this before the first input.
-pub fn require_all_partners(core: &mut Consensus) {
-    core.joining.require_all_partners();
-}
-
-/// Adopts the WAL positions that an earlier daemon has saved, unless they are of another Raft
-/// cluster. Call this before the first input.
-pub fn restore_bounds(core: &mut Consensus, saved: SavedBounds) {
-    if core.founding_record().cluster_id.as_ref() == Some(&saved.cluster_id) {
-        if let Some(config_version) = saved.promotion_hold {
-            core.hold.hold(config_version);
-        }
-        core.saved = saved;
-    }
-}
-
-/// Returns true if the node has halted, and must never start again with its present state.
-pub fn has_forked_log(core: &Consensus) -> bool {
-    core.has_forked_log
-}
-
-/// Returns true if the entry at `index` was committed while this node was absent.
-pub fn has_missed(core: &Consensus, index: u64) -> bool {
-    core.agreed.missed.contains(index)
-}
-
 impl Consensus {
+    /// Applies `raft.require_all_partners`. Call this before the first input.
+    pub fn require_all_partners(&mut self) {
+        self.joining.require_all_partners();
+    }
+
+    /// Adopts the WAL positions that an earlier daemon has saved, unless they are of another Raft
+    /// cluster. Call this before the first input.
+    pub fn restore_bounds(&mut self, saved: SavedBounds) {
+        if self.founding_record().cluster_id.as_ref() == Some(&saved.cluster_id) {
+            if let Some(config_version) = saved.promotion_hold {
+                self.hold.hold(config_version);
+            }
+            self.saved = saved;
+        }
+    }
+
+    /// Returns true if the node has halted, and must never start again with its present state.
+    pub fn has_forked_log(&self) -> bool {
+        self.has_forked_log
+    }
+
+    /// Returns true if the entry at `index` was committed while this node was absent.
+    pub fn has_missed(&self, index: u64) -> bool {
+        self.agreed.missed.contains(index)
+    }
+
     /// Handles one input. The resulting outputs are returned in order by [`Step::persist`].
     pub fn handle(&mut self, now: Millis, input: Input) -> Step {
         self.step(now, |core| core.dispatch(input))

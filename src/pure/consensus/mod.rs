@@ -24,7 +24,7 @@ pub mod tick_schedule;
 mod view;
 
 pub use self::raft::reverted::STATE_WENT_BACK;
-pub use input::{has_forked_log, has_missed, propose_entry, require_all_partners, restore_bounds};
+pub use input::propose_entry;
 
 use std::collections::BTreeMap;
 

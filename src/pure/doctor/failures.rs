@@ -1,29 +1,12 @@
 //! Findings that give the cause of a member's failure. Only that member's node knows the cause.
-use super::{Finding, Severity, diagnosed, warning};
-use crate::cluster::facts::failure::FailureKind;
+use super::{Finding, Severity, warning};
 use crate::config::Config;
-use crate::why::diagnosis::of_error;
-
-/// Returns the finding for the `error` of the last attempt to start PostgreSQL.
-pub fn start_failed(_config: &Config, error: &str) -> Finding {
-    diagnosed(of_error(FailureKind::Start, error))
-}
 
 /// Returns the finding for a recent crash of the postmaster or of one of its children.
 pub fn crashed(message: &str) -> Finding {
     let remedy = "see PostgreSQL's log for details, or `dmesg` if a process was killed; this \
                   finding ends when PostgreSQL has run for a minute";
     warning("crashed", message, remedy)
-}
-
-/// Returns the finding for the `error` of any other operation, such as a rewind.
-pub fn retrying(error: &str) -> Finding {
-    diagnosed(of_error(FailureKind::Other, error))
-}
-
-/// Returns the finding for a replica that is known not to stream because of `problem`.
-pub fn cannot_stream(problem: &str) -> Finding {
-    diagnosed(of_error(FailureKind::Streaming, problem))
 }
 
 /// Returns the finding for the `databases` in which PostgreSQL has counted checksum failures.

@@ -3,11 +3,10 @@ use super::{Finding, diagnosed, warning};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::state::Member;
-use crate::config::Config;
 use crate::why::diagnosis::of_error;
 
 /// Returns the finding for a replica that needs a `segment` that `upstream` has removed.
-pub fn wal_removed(_config: &Config, upstream: &str, segment: &str) -> Finding {
+pub fn wal_removed(upstream: &str, segment: &str) -> Finding {
     let text = format!(
         "the member cannot catch up: {upstream} has removed WAL segment {segment}, and no \
          restore_command provides it"

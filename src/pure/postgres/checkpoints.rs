@@ -6,8 +6,6 @@
 //! al., NSDI 2005.
 use super::version::Version;
 
-/// Not used. Releases up to 0.6.0 repeated checkpoints for at most this many ms.
-pub const REPEAT_MS_MAX: u64 = 60_000;
 /// A checkpoint shorter than this leaves too few dirty pages to justify another.
 const LONG_MS: u64 = 200;
 

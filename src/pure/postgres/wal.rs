@@ -99,11 +99,6 @@ pub fn record_offset(end: Lsn, segment_bytes: u64) -> u64 {
 /// The size of a WAL segment unless initdb was given another.
 pub const DEFAULT_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// Like [`parse_record`], for segments of the default size.
-pub fn record(line: &str) -> Option<(Lsn, bool)> {
-    parse_record(line, DEFAULT_SEGMENT_BYTES)
-}
-
 /// Parses a line of pg_waldump output. Returns the end LSN of the record and whether it is a
 /// commit, or `None` if the line shows no record.
 pub fn parse_record(line: &str, segment_bytes: u64) -> Option<(Lsn, bool)> {
@@ -184,6 +179,7 @@ mod tests {
     /// The lines are output of pg_waldump 15.
     #[test]
     fn waldump_records_are_parsed_with_end_lsn() {
+        let record = |line: &str| parse_record(line, DEFAULT_SEGMENT_BYTES);
         let insert = "rmgr: Heap        len (rec/tot):     59/    59, tx:        727, lsn: 0/01516800, prev \
                       0/015167D8, desc: INSERT off 3 flags 0x00, blkref #0: rel 1663/5/16384 blk 0";
         assert_eq!(record(insert), Some((Lsn(0x151_6840), false)));

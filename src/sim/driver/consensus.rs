@@ -18,7 +18,7 @@ use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::{Input, Output, Persisted, Step};
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::PeerMessage;
-use surus_pure::consensus::{Consensus, has_forked_log, propose_entry};
+use surus_pure::consensus::{Consensus, propose_entry};
 use surus_pure::machine::any::Answer;
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
@@ -227,7 +227,7 @@ fn execute(world: &mut World, at: usize, output: Output) {
         Output::Changed => host.notify_soon(ctx),
         Output::Halt(sentence) => {
             host.has_halted = true;
-            if host.daemon.as_ref().is_some_and(|it| has_forked_log(&it.core)) {
+            if host.daemon.as_ref().is_some_and(|it| it.core.has_forked_log()) {
                 host.forked_id = Some(from);
             }
             host.kill_daemon(&sentence, &mut world.network, ctx);

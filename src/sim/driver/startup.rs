@@ -8,8 +8,8 @@ use crate::model::host::Host;
 use crate::model::network::addr_of;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::failover::bounds::saver::Saver;
+use surus_pure::consensus::Consensus;
 use surus_pure::consensus::io::Options;
-use surus_pure::consensus::{Consensus, restore_bounds};
 
 /// The possible delays in ms until a daemon finds the guard of an earlier incarnation.
 const FINDS_GUARD_MS: [Millis; 4] = [5, 20, 150, 1_000];
@@ -52,7 +52,7 @@ pub fn start_daemon(world: &mut World, at: usize) {
         now: host.local(ctx),
     });
     let saved = &host.bounds_file.durable.saved;
-    restore_bounds(&mut core, saved.clone());
+    core.restore_bounds(saved.clone());
     host.daemon = Some(Daemon { saver: Saver::new(saved.clone()), ..Daemon::new(core) });
     supervision::resume(host);
     ctx.log(at, "the daemon starts");

@@ -22,7 +22,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step, wanted};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::successor::Successor;
-use surus_pure::cluster::slots::unusable::unusable_after;
+use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Decoding, Dynamic};
 use surus_pure::node::repair::Symptom;
@@ -164,7 +164,7 @@ fn drop_unusable(host: &mut Host, sql: &SqlFacts, ctx: &Context) {
     }
     let reports = core.reports(host.local(ctx));
     let successor = Successor::of(core.id(), core.cluster(), sql, |id| reports.get(*id));
-    let unusable = unusable_after(successor, sql, core.dynamic());
+    let unusable = unusable(successor, sql, core.dynamic());
     if let Some(cluster) = host.postgres.cluster_mut() {
         cluster.slots.logical.retain(|name, _| !unusable.contains(name));
     }

@@ -1,5 +1,4 @@
 //! Tests a guard that is ordered to suspend, in the cases that need no cluster.
-use surus_host::guard::suspension::{cannot_suspend, give_order};
 use surus_pure::suspension::Order;
 
 use super::*;
@@ -16,7 +15,7 @@ fn suspending_guard(home: &TestDir, server: &Child, limit_ms: u64) -> Guard {
     let guard = guard(home.path());
     guard.watch(server.id().cast_signed()).expect("the guard is given the postmaster");
     arm_for(&guard, 60_000);
-    give_order(&guard, Order::Suspend { limit_ms });
+    guard.give_order(Order::Suspend { limit_ms });
     guard
 }
 
@@ -35,7 +34,7 @@ async fn backends_that_are_being_forked_are_suspended() {
         let connect = || std::os::unix::net::UnixStream::connect(&socket).expect("a connection");
         let _forking: Vec<_> = (0..20).map(|_| connect()).collect();
         assert!(guard.set_deadline(1, clock::now()));
-        until("the suspension", || surus_host::guard::suspension::is_complete(&guard)).await;
+        until("the suspension", || guard.is_fully_suspended()).await;
         let processes = home.processes();
         processes.iter().for_each(|pid| signal(*pid, Signal::CONT));
         // An interrupted process still needs the CPU to stop, or it may be exiting.
@@ -90,7 +89,7 @@ async fn guard_that_may_not_suspend_says_so_and_stops_server() {
         suspending_guard(&home, &server, 60_000)
     };
     let guard = std::thread::scope(|scope| scope.spawn(start).join().expect("the guard starts"));
-    until("the guard's report", || cannot_suspend(&guard)).await;
+    until("the guard's report", || guard.cannot_suspend()).await;
     assert!(guard.set_deadline(1, clock::now()));
     until("the stop", || guard.view().fenced_count == 1).await;
     assert!(!server.wait().expect("the server exits").success() && guard.is_alive());

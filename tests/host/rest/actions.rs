@@ -349,7 +349,7 @@ fn arbiter_chooses_pg1(node: &Node, request: &FailoverRequest) -> bool {
         forced: request.leader.is_none(),
         leader_runs: false,
     };
-    rank(&election, &candidates).0.is_some()
+    rank(&election, &candidates, None).0.is_some()
 }
 
 /// A leader must not stop for a candidate that the arbiter then rejects, such as one whose required

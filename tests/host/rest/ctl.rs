@@ -134,7 +134,7 @@ fn members_check_fails_when_members_are_unreachable() {
 fn command_fails_when_no_member_responds() {
     let free = format!("127.0.0.1:{}", free_ports(1)[0]);
     let args = ["-d", &free, "list"].map(OsString::from).to_vec();
-    assert_eq!(surus::ctl::run(args, "patronictl"), 1);
+    assert_eq!(surus::cli::run_ctl(args, "patronictl"), 1);
     let args = ["-c", "nowhere.yml", "list"].map(OsString::from).to_vec();
-    assert_eq!(surus::ctl::run(args, "patronictl"), 1);
+    assert_eq!(surus::cli::run_ctl(args, "patronictl"), 1);
 }

@@ -116,7 +116,7 @@ impl Live {
     pub fn ctl(&self, args: &[&str]) -> i32 {
         let address = format!("127.0.0.1:{}", self.port);
         let args = ["-d", &address].into_iter().chain(args.iter().copied());
-        surus::ctl::run(args.map(OsString::from).collect(), "patronictl")
+        surus::cli::run_ctl(args.map(OsString::from).collect(), "patronictl")
     }
 }
 

@@ -26,7 +26,7 @@ fn local_operator_needs_no_password() {
     let ctl = |args: &[&str]| {
         let file = file.to_str().expect("text");
         let args = ["-c", file, "--strict"].into_iter().chain(args.iter().copied());
-        surus::ctl::run(args.map(OsString::from).collect(), "surus ctl")
+        surus::cli::run_ctl(args.map(OsString::from).collect(), "surus ctl")
     };
     let restart = ["restart", "batman", "pg0", "--force"];
     assert_eq!(ctl(&restart), 0);

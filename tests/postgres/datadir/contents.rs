@@ -102,7 +102,7 @@ async fn divergence_is_detected_from_leader_history() {
     let end = one.stop(StopMode::Fast, Some(LONG)).await.expect("stop").checkpoint;
     facts_when(&two, |f| f.replay_lsn > end).await;
     three.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
-    two.promote(LONG).await.expect("promoted");
+    two.promote(None, LONG).await.expect("promoted");
     let leader = one.lineage(&remote(&two, "replicator")).await.expect("lineage");
     assert_eq!((leader.timeline, leader.history.len()), (2, 1));
     assert!(leader.history[0].at > end && leader.position >= leader.history[0].at);
@@ -202,7 +202,10 @@ async fn logical_slot_is_detected_while_server_is_down() {
     server.drop_slot("gone").await.expect("the slot is not in use");
     sql(&server, "CREATE TABLE t AS SELECT 1 AS x").await;
     let end = facts(&server).await.flush_lsn;
-    server.advance_logical_slot("cdc", "postgres", end).await.expect("the server has all the WAL");
+    server
+        .advance_logical_slot(&mut Default::default(), "cdc", "postgres", end)
+        .await
+        .expect("the server has all the WAL");
     let slot_position = format!(
         "SELECT string_agg((confirmed_flush_lsn >= '{end}')::text, ' ') FROM pg_replication_slots"
     );
@@ -235,11 +238,11 @@ async fn truncated_slot_state_is_not_installed() {
 async fn role_creation_is_idempotent_and_post_bootstrap_script_runs() {
     let Some(mut fixture) = Fixture::new() else { return };
     let server = fixture.primary("one").await;
-    server.create_roles(&roles()).await.expect("again");
+    server.create_roles(&roles(), &[]).await.expect("again");
     // PostgreSQL also logs statements that fail.
     let mut reserved = roles();
     reserved.iter_mut().for_each(|role| role.name.insert_str(0, "pg_"));
-    server.create_roles(&reserved).await.expect_err("PostgreSQL reserves these role names");
+    server.create_roles(&reserved, &[]).await.expect_err("PostgreSQL reserves these role names");
     let log = || std::fs::read_to_string(server.log().log_path()).expect("read the server log");
     assert!(!log().contains("SCRAM") && !log().contains("secret"), "{}", log());
     sql(&server, "ALTER DATABASE postgres SET default_transaction_read_only TO on").await;
@@ -425,10 +428,10 @@ async fn data_moved_aside_within_data_directory_is_not_removed_or_copied() {
         0,
         "the moved-aside directory is not copied to replicas"
     );
-    server.promote(LONG).await.expect("promoted");
+    server.promote(None, LONG).await.expect("promoted");
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let refused =
-        server.rewind(&remote(&primary, "rewinder"), &[], LONG).await.expect_err("refused");
+        server.rewind_once(&remote(&primary, "rewinder"), &[], LONG).await.expect_err("refused");
     assert!(refused.says("data.diverged was moved aside"), "{refused}");
     assert_eq!((server.moved_aside_count("diverged"), server.data().unfinished()), (1, Ok(None)));
 }

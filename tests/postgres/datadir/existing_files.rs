@@ -108,7 +108,7 @@ async fn promotion_is_detected_without_free_connection() {
         .start(&limit_connections(files(&primary, None)), LONG, Ready::ReadWrite)
         .await
         .expect("start");
-    primary.create_roles(&roles()).await.expect("roles");
+    primary.create_roles(&roles(), &[]).await.expect("roles");
     let replica = fixture.server("two");
     let from = remote(&primary, "replicator");
     replica.basebackup(&from, &[no_sync()], &mut |_| {}).await.expect("copied");
@@ -122,7 +122,7 @@ async fn promotion_is_detected_without_free_connection() {
         sessions.push(session);
     }
     assert!(sessions.len() >= 5, "{}", sessions.len());
-    let (timeline, _) = replica.promote(LONG / 4).await.expect("the promotion completes");
+    let (timeline, _) = replica.promote(None, LONG / 4).await.expect("the promotion completes");
     assert_eq!(timeline, 2);
     replica.skip_timelines(2).await.expect("the server is on the reserved timeline");
     sessions[0].run("CREATE TABLE public.t (i int)").await.expect("the server accepts writes");
@@ -162,7 +162,7 @@ async fn rewind_does_not_wait_for_hung_archive() {
     let mut server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "sh -c 'sleep 300; true'");
-    let result = server.rewind(&remote(&server, "rewinder"), &[], LONG / 30).await;
+    let result = server.rewind_once(&remote(&server, "rewinder"), &[], LONG / 30).await;
     assert!(result.expect_err("the rewind times out").says("restore_command did not finish"));
     assert_eq!(server.data().unfinished().expect("read the marker"), None, "nothing was changed");
 }

@@ -103,7 +103,7 @@ async fn rewound_data_survives_power_failure() {
         &mut server,
         "echo 'pg_rewind: need to copy 5 MB' >&2\necho new > \"${1#*=}/copied\"",
     );
-    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect("the rewind succeeds");
+    server.rewind_once(&remote(&server, "rewinder"), &[], LONG).await.expect("the rewind succeeds");
     disk.cut_power().expect("cut the power");
     disk.restore_power().expect("no process is using the disk");
     assert_eq!(server.data().unfinished(), Ok(None));

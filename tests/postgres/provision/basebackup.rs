@@ -60,7 +60,7 @@ async fn replica_method_is_called_and_its_result_is_verified() {
     let run = async |restore: &ReplicaMethod| {
         let arguments = custom_method::arguments(restore, &told);
         let call = Call { arguments, ..call(custom_method::command(restore), false) };
-        replica.run_method(&call, &from, &mut |_| {}).await
+        replica.run_method_alone(&call, &from, &mut |_| {}).await
     };
     run(&restore).await.expect("exit 0 without a copy");
     assert!(replica.verify_copy(None).await.expect_err("nothing was copied").says("PG_VERSION"));
@@ -110,7 +110,10 @@ async fn every_copy_gets_unique_id() {
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     let cp = format!("cp -a {}/. {}", primary.data_dir.display(), replica.data_dir.display());
     let command = script(&fixture, "cp.sh", &cp);
-    replica.run_method(&call(&command, false), &Remote::default(), &mut |_| {}).await.expect("0");
+    replica
+        .run_method_alone(&call(&command, false), &Remote::default(), &mut |_| {})
+        .await
+        .expect("0");
     assert_eq!(replica.copy_id().await, Ok(first), "the ID file was copied too");
     let second = replica.assign_copy_id().await.expect("named");
     assert!(second != first && second != 0);
@@ -143,7 +146,10 @@ async fn replica_method_creates_data_directory_itself() {
     let command =
         script(&fixture, "makes.sh", &format!("umask 022; mkdir {dir} && echo 15 > {dir}/x"));
     let none = Remote::default();
-    server.run_method(&call(&command, false), &none, &mut |_| {}).await.expect("mkdir succeeds");
+    server
+        .run_method_alone(&call(&command, false), &none, &mut |_| {})
+        .await
+        .expect("mkdir succeeds");
     let mode = std::fs::metadata(&server.data_dir).expect("made").permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
     assert!(server.data_dir.join("x").exists());
@@ -164,7 +170,7 @@ async fn replica_method_without_source_gets_no_passfile() {
     let told = MethodCall { scope: "demo", data_dir: &server.data_dir, connstring: "" };
     let arguments = custom_method::arguments(&restore, &told);
     let call = Call { arguments, ..call(&restore.command, false) };
-    server.run_method(&call, &Remote::default(), &mut |_| {}).await.expect("exit 0");
+    server.run_method_alone(&call, &Remote::default(), &mut |_| {}).await.expect("exit 0");
     let text = std::fs::read_to_string(&args_file).expect("said");
     assert!(text.starts_with("[] --scope=demo"), "{text}");
     assert!(text.ends_with("--connstring=\n"), "{text}");
@@ -179,7 +185,7 @@ async fn copy_of_running_server_without_backup_label_is_rejected() {
     let rsync = format!("cp -a {}/. {}", primary.data_dir.display(), replica.data_dir.display());
     let command = script(&fixture, "cp.sh", &rsync);
     let from = Remote::default();
-    replica.run_method(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
+    replica.run_method_alone(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
     std::fs::remove_file(replica.data_dir.join("postmaster.pid"))
         .expect("postmaster.pid was copied too");
     let error = replica.verify_copy(None).await.expect_err("the copy would be corrupt");
@@ -187,7 +193,7 @@ async fn copy_of_running_server_without_backup_label_is_rejected() {
     // The same copy of a stopped server is as good as a base backup.
     replica.clear_data_directory().await.expect("the copy made by Surus can be removed");
     primary.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
-    replica.run_method(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
+    replica.run_method_alone(&call(&command, false), &from, &mut |_| {}).await.expect("exit 0");
     replica.verify_copy(None).await.expect("a cold copy");
 }
 
@@ -208,7 +214,7 @@ async fn replica_method_with_keep_data_sees_existing_files() {
         }
     };
     let from = Remote::default();
-    let error = server.run_method(&call(&command, true), &from, &mut on_progress).await;
+    let error = server.run_method_alone(&call(&command, true), &from, &mut on_progress).await;
     assert!(error.expect_err("exit 7").says("exit code 7: a restore that was cut off"));
     assert_eq!(lines, ["a restore that was cut off"]);
     assert!(server.data_dir.join("half").exists(), "a failure does not remove the data either");
@@ -236,7 +242,7 @@ async fn canceling_replica_method_kills_its_children() {
         }
     };
     tokio::select! {
-        ended = server.run_method(&call, &from, &mut ignore) => panic!("{ended:?}"),
+        ended = server.run_method_alone(&call, &from, &mut ignore) => panic!("{ended:?}"),
         () = writes => {}
     }
     let (started, mut before) = (Instant::now(), 0);

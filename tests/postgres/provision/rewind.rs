@@ -23,7 +23,7 @@ fn is_streaming(facts: &SqlFacts) -> bool {
 /// Promotes the replica and writes to both servers, so that they diverge.
 async fn diverge(old: &Server, new: &Server) {
     facts_when(new, is_streaming).await;
-    new.promote(LONG).await.expect("promoted");
+    new.promote(None, LONG).await.expect("promoted");
     new.checkpoint().await.expect("checkpoint");
     sql(old, "CREATE TABLE lost AS SELECT 1 AS x").await;
     sql(new, "CREATE TABLE kept AS SELECT 1 AS x").await;
@@ -49,7 +49,7 @@ fn abandoned_segments_without_status(server: &Server) -> Vec<String> {
 }
 
 async fn rewind_and_verify(server: &Server, leader: &Server) {
-    server.rewind(&remote(leader, "rewinder"), &[], LONG).await.expect("rewound");
+    server.rewind_once(&remote(leader, "rewinder"), &[], LONG).await.expect("rewound");
     assert_eq!(abandoned_segments_without_status(server), [""; 0]);
     server.write_passfile(&remote(leader, "replicator").passfile).await.expect("passfile");
     server.start(&files(server, Some(leader)), LONG, Ready::Accepting).await.expect("start");
@@ -72,7 +72,7 @@ async fn crashed_primary_with_external_config_is_rewound() {
     let options = ["--data-checksums".to_owned(), no_sync()];
     one.initdb(&options, "boss", password.as_ref()).await.expect("initdb");
     one.start(&files(&one, None), LONG, Ready::ReadWrite).await.expect("start");
-    one.create_roles(&roles()).await.expect("roles");
+    one.create_roles(&roles(), &[]).await.expect("roles");
     std::fs::remove_file(one.data_dir.join("postgresql.conf"))
         .expect("initdb created postgresql.conf");
     let two = fixture.replica("two", &one).await;
@@ -181,7 +181,7 @@ async fn crashed_standby_is_rewound() {
     // Crash recovery appends WAL that no other server has, even if nothing is rewound.
     three.stop(StopMode::Immediate, None).await.expect("stop");
     let unreachable = Remote { conninfo: "host=127.0.0.1 port=1".into(), ..Remote::default() };
-    three.rewind(&unreachable, &[], LONG).await.expect_err("the source is unreachable");
+    three.rewind_once(&unreachable, &[], LONG).await.expect_err("the source is unreachable");
     assert_eq!(
         three.data().unfinished(),
         Ok(Some("rewind".into())),
@@ -212,7 +212,10 @@ async fn partly_rewound_data_is_incomplete() {
     let mut server = fixture.primary("one").await;
     server.stop(StopMode::Fast, Some(LONG)).await.expect("stop");
     replace_pg_rewind(&mut server, "echo 'pg_rewind: need to copy 5 MB' >&2; exit 1");
-    server.rewind(&remote(&server, "rewinder"), &[], LONG).await.expect_err("pg_rewind aborts");
+    server
+        .rewind_once(&remote(&server, "rewinder"), &[], LONG)
+        .await
+        .expect_err("pg_rewind aborts");
     assert_eq!(server.data().unfinished(), Ok(Some("rewind".into())));
     assert_eq!(server.inspect().await.expect("inspect").data, DataDirectory::Incomplete);
 }
@@ -226,7 +229,7 @@ pub fn source(of: &Server, host: &str) -> Source {
 async fn streaming_pair(fixture: &mut Fixture) -> (RealNode, Server) {
     let daemon = bootstrapped_node(fixture.dir.path(), "").await;
     let server = daemon.0.server().expect("the node has a server");
-    server.create_roles(&roles()).await.expect("roles");
+    server.create_roles(&roles(), &[]).await.expect("roles");
     let mut other = fixture.replica("other", &server).await;
     other.connection.password = server.connection.password.clone();
     facts_when(&other, is_streaming).await;
@@ -236,7 +239,7 @@ async fn streaming_pair(fixture: &mut Fixture) -> (RealNode, Server) {
 /// Returns a running, diverged former leader, and the replica that was promoted to replace it.
 pub async fn former_leader(fixture: &mut Fixture) -> (RealNode, Source) {
     let (daemon, other) = streaming_pair(fixture).await;
-    assert_eq!(other.promote(LONG).await.expect("promoted").0, 2);
+    assert_eq!(other.promote(None, LONG).await.expect("promoted").0, 2);
     let server = daemon.0.server().expect("the node has a server");
     sql(&server, "CREATE TABLE lost AS SELECT 1 AS x").await;
     (daemon, source(&other, "127.0.0.1"))

@@ -35,7 +35,7 @@ async fn leader(fixture: &mut Fixture) -> Server {
         role("boss", "a-secret", RoleKind::Superuser),
         role("rep", "b-secret", RoleKind::Replication),
     ];
-    leader.create_roles(&users).await.expect("roles");
+    leader.create_roles(&users, &[]).await.expect("roles");
     leader.connection.password = Some(Secret("a-secret".into()));
     leader
 }

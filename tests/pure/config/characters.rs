@@ -74,15 +74,6 @@ fn encodings_and_line_ends_do_not_change_the_meaning() {
 }
 
 #[test]
-fn utf16_without_byte_order_mark_is_named() {
-    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
-        let bytes: Vec<u8> = WITNESS.encode_utf16().flat_map(unit).collect();
-        let faults = format!("{:?}", read(&decode_lossy(&bytes)).expect_err("the file is refused"));
-        assert!(faults.contains("as in UTF-16 text"), "{faults}");
-    }
-}
-
-#[test]
 fn no_break_spaces_in_indentation_are_spaces() {
     for lines in [
         "bootstrap:\n~initdb:\n~- data-checksums\n~\n~# comment\n~- locale: C\n",

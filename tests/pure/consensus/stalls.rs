@@ -145,7 +145,7 @@ fn only_entries_from_an_absence_count_as_missed() {
         net.stall(Stall::Outage, &[absent], ms);
         net.run(2_000);
         assert!(net.cores.iter().all(|core| core.cluster().applied >= index));
-        let missed = (0..3).filter(|i| surus_pure::consensus::has_missed(&net.cores[*i], index));
+        let missed = (0..3).filter(|i| net.cores[*i].has_missed(index));
         assert_eq!(Vec::from_iter(missed), expected);
     }
 }

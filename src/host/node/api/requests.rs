@@ -288,7 +288,7 @@ async fn check_reinitialize(
     reinit: &ReinitOptions,
 ) -> Result<Report, Problem> {
     may_reinitialize(context, force)?;
-    Ok(preflight::for_rebuild(context, reinit).await)
+    Ok(preflight::for_rebuild(context, reinit, true).await)
 }
 
 fn reinitialize(

@@ -68,7 +68,7 @@ async fn archive_missing(
         let earlier = reported.filter(|reported| *reported < timeline);
         let complete_to = if is_marked { Some(timeline) } else { earlier };
         let outcome = server
-            .archive_missing_histories(timeline, &archiving, restore.as_deref(), complete_to)
+            .archive_histories_up_to(timeline, &archiving, restore.as_deref(), complete_to)
             .await?;
         if outcome != HistoryArchiving::Whole || archiving == Archiving::Off {
             return Ok(outcome);

@@ -155,7 +155,7 @@ async fn archive_or_retain(
         Archiving::Command(command) => {
             let files = waiting.len();
             tracing::info!(files, "archiving the WAL that this server has not archived yet");
-            server.archive_backlog(&command, waiting, at_most, &how).await?
+            server.archive_waiting(&command, waiting, at_most, &how).await?
         }
         Archiving::Library | Archiving::Waiting => left_to_library(waiting),
     };

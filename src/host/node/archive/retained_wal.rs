@@ -72,11 +72,11 @@ impl RetainedWal {
         let (attempt, delays) = match (&archiving, route(context, found)) {
             (Archiving::Off | Archiving::Waiting, _) => return Ok(()),
             (_, Route::Archiver) => {
-                let attempt = server.archive_preserved_with(None, Duration::ZERO, last);
+                let attempt = server.archive_preserved(None, Duration::ZERO, last);
                 (during(context, Scope::Role, attempt).await, ARCHIVER_DELAYS)
             }
             (Archiving::Command(command), Route::Command) => {
-                let attempt = server.archive_preserved_with(Some(command), Duration::MAX, last);
+                let attempt = server.archive_preserved(Some(command), Duration::MAX, last);
                 (while_no_archiver_may_start(context, found, attempt).await, COMMAND_DELAYS)
             }
             (Archiving::Command(_), Route::Wait) => return Ok(()),

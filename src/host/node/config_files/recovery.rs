@@ -67,16 +67,9 @@ fn is_backup_of_standby(server: &Server) -> Result<bool, Problem> {
 /// settings appended. Settings that must take precedence are passed on the command line.
 /// Postcondition: the inherited settings are overridden, and all other recovery settings are in
 /// postgresql.auto.conf.
-pub async fn recovery_files(
-    context: &NodeContext,
-    server: &Server,
-    method: &CustomMethod,
-) -> Result<ConfFiles, Problem> {
-    recovery_files_with(context, server, method, Parameters::new()).await
-}
-
-/// Like [`recovery_files`], with `overrides` at the end of postgresql.conf.
-pub(crate) async fn recovery_files_with(
+///
+/// `overrides` are written at the end of postgresql.conf.
+pub(crate) async fn recovery_files(
     context: &NodeContext,
     server: &Server,
     method: &CustomMethod,

@@ -13,7 +13,6 @@ use tokio::time::timeout;
 
 use crate::config::{check_prerequisites, exposures};
 use crate::consensus::OtherClusters;
-use crate::guard::suspension::cannot_suspend;
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
 use crate::node::diagnostics::{
@@ -62,6 +61,7 @@ struct Inspection {
 
 /// Collects the host facts. Waits for the disks without a timeout. The caller must apply a timeout
 /// and must not call again before this call returns, because each call occupies a thread.
+#[cfg(any(test, feature = "testing"))]
 pub async fn collect_host_facts(context: &NodeContext) -> HostFacts {
     let found = RefCell::default();
     inspect(context, &found).await;
@@ -147,7 +147,7 @@ fn assemble(context: &NodeContext, inspection: Inspection) -> HostFacts {
     found.extend(super::failures::findings(context));
     found.extend([inspection.findings, from_server.findings].concat());
     found.extend((!inspection.is_complete).then(host_unseen));
-    let is_stop_only = context.guarding.process.borrow().iter().any(|it| cannot_suspend(it));
+    let is_stop_only = context.guarding.process.borrow().iter().any(|it| it.cannot_suspend());
     found.extend(is_stop_only.then(surus_pure::doctor::guard::cannot_suspend));
     let verdict = context.seen.borrow().settings.verdict.clone();
     let mut refused_settings: Vec<String> = verdict.refusals().map(|it| it.entry.key()).collect();

@@ -87,12 +87,9 @@ pub(crate) async fn findings(context: &NodeContext) -> Vec<Finding> {
 }
 
 /// Checks whether any replica method could replace this node's data.
-pub(crate) async fn for_rebuild(context: &NodeContext, reinit: &ReinitOptions) -> Report {
-    for_replacement(context, reinit, true).await
-}
-
-/// Like [`for_rebuild`]. Unless the caller `removes` the data, it moves the data aside.
-pub(crate) async fn for_replacement(
+///
+/// Unless the caller `removes` the data, it moves the data aside.
+pub(crate) async fn for_rebuild(
     context: &NodeContext,
     reinit: &ReinitOptions,
     removes: bool,

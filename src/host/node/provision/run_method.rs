@@ -104,7 +104,7 @@ pub async fn run_method(
     let options = CommandOption::arguments(&context.postgresql()?.basebackup);
     let step = RunningStep::begin(Step::BaseBackup);
     tokio::select! {
-        ran = server.run_method_as(&step, &call, remote, &options, &mut on_news) => ran.map(|_| ()),
+        ran = server.run_method(&step, &call, remote, &options, &mut on_news) => ran.map(|_| ()),
         never = track_size(context, server, &step, receiver) => match never {},
     }
 }

@@ -26,7 +26,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::successor::Successor;
-use surus_pure::cluster::slots::unusable::unusable_after;
+use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::config::Decoding;
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
@@ -165,7 +165,7 @@ impl LogicalSlots {
         let mut sessions = SlotSessions::default();
         for (name, database, to) in advances.by_ref() {
             let advance = async {
-                match server.advance_in_sessions(&mut sessions, &name, &database, to).await {
+                match server.advance_logical_slot(&mut sessions, &name, &database, to).await {
                     Err(problem) if is_unusable_error(&problem) => {
                         tracing::warn!(
                             name,
@@ -223,7 +223,7 @@ fn unusable_slots(context: &NodeContext) -> Vec<String> {
     let Some(sql) = &seen.server.sql else { return Vec::new() };
     let reports = context.reports(&view);
     let successor = Successor::of(context.id, &view.cluster, sql, |id| reports.get(*id));
-    unusable_after(successor, sql, &context.dynamic())
+    unusable(successor, sql, &context.dynamic())
 }
 
 /// Creates, copies and drops slots, and returns the advances that are due.

@@ -177,7 +177,7 @@ impl Check for RemovedWalCheck {
                 None => self.backoff.record_success(),
             }
             if let Some((Obstacle::Removed(segment), _)) = diagnosis {
-                finding = Some(wal_removed(&context.config(), &source.member, &segment));
+                finding = Some(wal_removed(&source.member, &segment));
             }
         }
         let known = &mut context.seen.borrow_mut().server.failures.wal_removed;

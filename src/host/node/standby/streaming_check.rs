@@ -11,7 +11,7 @@ use crate::node::task::Scope;
 use crate::os::clock;
 use surus_pure::backoff::outage::commits_may_wait_for;
 use surus_pure::backoff::{Backoff, Limits};
-use surus_pure::node::archive_bypass::{self, RUNNING_RESTORE_MS_MAX};
+use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
 use surus_pure::node::repair::Symptom;
 use surus_pure::operation::Source;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -96,11 +96,6 @@ pub fn streams(context: &NodeContext) -> bool {
     let seen = context.seen.borrow();
     let state = seen.server.sql.as_ref().and_then(|sql| sql.replication_state.as_deref());
     state == Some("streaming")
-}
-
-/// Returns true if this standby may temporarily run without its archive.
-pub fn may_bypass_archive(context: &NodeContext) -> bool {
-    archive_bypass::is_allowed(&context.config().tags, &context.dynamic())
 }
 
 impl StreamingCheck {
@@ -258,7 +253,12 @@ mod tests {
     async fn delayed_replica_never_bypasses_archive() {
         for (tags, may_bypass) in [("nofailover", false), ("nostream", false), ("nosync", true)] {
             let node = FakeNode::new(&format!("tags: {{{tags}: true}}\n"));
-            assert_eq!(may_bypass_archive(&node.context), may_bypass, "{tags}");
+            let (config, dynamic) = (node.context.config(), node.context.dynamic());
+            assert_eq!(
+                surus_pure::node::archive_bypass::is_allowed(&config.tags, &dynamic),
+                may_bypass,
+                "{tags}"
+            );
         }
     }
 

@@ -68,21 +68,14 @@ pub(crate) async fn choose(
     limit: Duration,
 ) -> Result<Choice, Problem> {
     let (own, server, view) = (context.postgresql()?, context.server()?, context.view());
-    Ok(poll((&own, &server), section, view.cluster.system_identifier(), limit).await)
+    let identity = view.cluster.system_identifier();
+    Ok(poll((&own, &server), section, identity, limit, &Known::default()).await)
 }
 
 /// Polls the hosts of `section` concurrently, for a cluster with the system identifier `identity`.
+///
+/// `known` is what a standby leader has learned from earlier polls.
 pub(crate) async fn poll(
-    client: (&Postgresql, &Server),
-    section: &StandbyCluster,
-    identity: Option<&str>,
-    limit: Duration,
-) -> Choice {
-    poll_with(client, section, identity, limit, &Known::default()).await
-}
-
-/// Like [`poll`], for a standby leader.
-pub(crate) async fn poll_with(
     client: (&Postgresql, &Server),
     section: &StandbyCluster,
     identity: Option<&str>,

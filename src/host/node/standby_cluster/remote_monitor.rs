@@ -13,7 +13,7 @@ use crate::consensus::Propose;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::standby_cluster::remote_choice::{
-    Choice, Known, POLL_TIMEOUT, poll_with, relay, unlisted,
+    Choice, Known, POLL_TIMEOUT, poll, relay, unlisted,
 };
 use crate::node::state::local::RemoteHosts;
 use crate::os::clock;
@@ -208,7 +208,7 @@ async fn inspect_remote(
     let (own, section) = (context.postgresql().ok()?, &inspection_target.section);
     let known = known_before_poll(context);
     let mut choice =
-        poll_with((&own, &server), section, identity.as_deref(), POLL_TIMEOUT, &known).await;
+        poll((&own, &server), section, identity.as_deref(), POLL_TIMEOUT, &known).await;
     let lacks_primary = section.hosts().len() > 1 && is_standby(&choice.facts, identity.as_deref());
     let has_relay = lacks_primary && prefer_relay(context, section, &mut choice, &known).await;
     let mut facts = choice.facts;

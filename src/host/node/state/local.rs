@@ -2,15 +2,12 @@
 //! bootstrap and settings.
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
-use tokio::task::AbortHandle;
 
 use crate::log::rate_limit::LogRateLimiter;
 use crate::log::warn_once::Warnings;
 use crate::node::state::adoption::Adoption;
-use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::state::failures::Failures;
 use crate::node::state::notices::Notices;
 use crate::postgres::conf::validate::Verdict;
@@ -42,7 +39,6 @@ use surus_pure::cluster::sync::waits_for_nobody;
 use surus_pure::config::Dynamic;
 use surus_pure::doctor::Trend;
 use surus_pure::flow::node::State;
-use surus_pure::node::archive_bypass::ArchiveBypass;
 use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::standby::supervisor::Supervisor;
@@ -77,9 +73,6 @@ pub struct LocalState {
     pub upkeep: HousekeepingState,
     /// The state of this node's pooler, and its hold as the leader.
     pub(crate) pooler: PoolerFacts,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the `standby` flow keeps this state")]
-    pub archive_bypass: ArchiveBypass,
     /// Versions of the replicated configuration.
     pub versions: Versions,
     /// Notices about this node for the member list.
@@ -106,9 +99,6 @@ pub struct LocalState {
     pub warnings: Warnings,
     /// Failures of the `node` flow that were logged within the last minute.
     pub complaints: LogRateLimiter,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the flows schedule the attempts")]
-    pub rewind_pause: Duration,
     pub(crate) rewind_retries: Retries,
     /// The number of successful reloads of the configuration file.
     pub(crate) reloads: u64,
@@ -311,12 +301,6 @@ pub struct SettingsState {
     pub raised: Vec<(String, String, String)>,
     /// True if the last written files keep the restore_command of a formerly followed site.
     pub keeps_left_archive: bool,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the `standby` flow keeps this state")]
-    pub lacks_archive: bool,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the `standby` flow keeps this state")]
-    pub giving_back: Option<AbortHandle>,
     /// The desired `synchronized_standby_slots` of this leader; `None` if no consumer waits for a
     /// standby or the value has not been computed yet.
     pub awaited_slots: Option<String>,
@@ -342,36 +326,6 @@ pub struct HousekeepingState {
     pub orphans: Orphans,
     /// The permanent logical slots.
     pub logical: SlotMaintenance,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub histories: ArchivedHistories,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub offer_at: u64,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub library_at: Millis,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub refused_last: String,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub second_primaries: String,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub certificates: ExpiryWarnings,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub asks_upstream: bool,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the `standby` flow keeps this state")]
-    pub leaves_archive: bool,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the `standby` flow keeps this state")]
-    pub streamed: bool,
-    #[doc(hidden)]
-    #[deprecated(note = "unused; the task keeps this state")]
-    pub shortens_log: bool,
 }
 
 /// Housekeeping state for the logical slots.
@@ -430,16 +384,6 @@ impl LocalState {
     pub fn phase(&self) -> Phase {
         self.node_state.map(status::phase).unwrap_or_default()
     }
-}
-
-/// Unused; the task keeps this state.
-#[doc(hidden)]
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ArchivedHistories {
-    pub of: (u32, String),
-    pub attempts: u32,
-    pub not_before: Millis,
-    pub rests: bool,
 }
 
 /// Progress and output of a replica method.

@@ -40,7 +40,7 @@ pub async fn create_superuser(context: &Rc<NodeContext>) -> Result<Report, Probl
         return Ok(Report::Done);
     }
     let (roles, scram) = ([role(&own.superuser, RoleKind::Superuser)], needing_scram(context)?);
-    context.server()?.under_trusting_hba().create_roles_with_scram(&roles, &scram).await?;
+    context.server()?.under_trusting_hba().create_roles(&roles, &scram).await?;
     Ok(Report::Done)
 }
 
@@ -55,6 +55,6 @@ pub async fn create_roles(context: &Rc<NodeContext>) -> Result<Report, Problem> 
     if !own.superuser.username.is_empty() && own.superuser.password.is_some() {
         roles.push(role(&own.superuser, RoleKind::Superuser));
     }
-    context.server()?.create_roles_with_scram(&roles, &needing_scram(context)?).await?;
+    context.server()?.create_roles(&roles, &needing_scram(context)?).await?;
     Ok(Report::Done)
 }

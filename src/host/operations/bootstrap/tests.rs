@@ -107,7 +107,8 @@ async fn recovery_is_marked_started_only_after_files_are_written() {
 async fn recovery_uses_restricted_hba_and_raised_settings() {
     let node = restoring();
     let server = node.context.server().expect("the node has a server");
-    let files = recovery_files(&node.context, &server, &CustomMethod::default()).await;
+    let files =
+        recovery_files(&node.context, &server, &CustomMethod::default(), Default::default()).await;
     let arguments = files.expect("the files are rendered").arguments;
     let rules = arguments.iter().find_map(|all| all.strip_prefix("--hba_file="));
     let rules = std::fs::read_to_string(rules.expect("hba_file is set")).expect("written");
@@ -157,7 +158,9 @@ async fn method_section_overrides_restore_tool_settings() {
     std::fs::write(server.data_dir.join("recovery.signal"), "").expect("written");
     let recovery_conf = json!({"restore_command": "ours"}).as_object().cloned();
     let method = CustomMethod { recovery_conf, ..CustomMethod::default() };
-    recovery_files(&node.context, &server, &method).await.expect("the files are rendered");
+    recovery_files(&node.context, &server, &method, Default::default())
+        .await
+        .expect("the files are rendered");
     assert_eq!(std::fs::read_to_string(auto).expect("the file exists"), target);
 }
 

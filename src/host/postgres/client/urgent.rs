@@ -19,7 +19,6 @@ pub(crate) const IN_RECOVERY: &str = "SELECT pg_is_in_recovery()";
 pub(crate) const POSITION: &str = "SELECT \
     ('x' || substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))::bit(32)::int, \
     pg_current_wal_flush_lsn()";
-pub(crate) const REPLAY_POSITION: &str = "SELECT pg_last_wal_replay_lsn()";
 /// Queries the timeline that a standby is streaming.
 pub(crate) const RECEIVED_TIMELINE: &str = "SELECT received_tli FROM pg_stat_get_wal_receiver()";
 /// Queries whether an upstream is set, and the PID of the WAL receiver.
@@ -134,7 +133,6 @@ pub(crate) fn rehearsal() -> String {
         FACTS,
         IN_RECOVERY,
         POSITION,
-        REPLAY_POSITION,
         RECEIVED_TIMELINE,
         RECEIVER,
         REPLAY_WAIT,

@@ -8,12 +8,11 @@ mod known;
 mod output;
 mod trial;
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::log::redact;
 use crate::postgres::Server;
-use surus_pure::postgres::guc::entries::{Entry, Kind, of_settings};
+use surus_pure::postgres::guc::entries::{Entry, Kind};
 use surus_pure::postgres::guc::fallback::fallback;
 use surus_pure::postgres::guc::managed::is_on_command_line;
 use surus_pure::postgres::guc::settings::Parameters;
@@ -21,9 +20,6 @@ use surus_pure::problem::{Problem, problem};
 use trial::{Step, Trial};
 
 pub(crate) use output::reason;
-
-/// Rejected settings by name, each with PostgreSQL's error message.
-pub type Refused = BTreeMap<String, String>;
 
 /// Selects what a check takes into account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,14 +102,19 @@ impl Verdict {
 }
 
 impl Server {
-    /// Returns the `parameters` that the binary rejects when it reads them.
+    /// Returns the `parameters` that the binary rejects when it reads them, each with the reason.
     ///
     /// # Errors
     /// Returns an error if the binary could not be run or its files could not be written.
-    pub async fn refused_settings(&self, parameters: &Parameters) -> Result<Refused, Problem> {
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn refused_settings(
+        &self,
+        parameters: &Parameters,
+    ) -> Result<std::collections::BTreeMap<String, String>, Problem> {
         let trial = Trial::begin(self, Scope::Portable).await?;
         let mut found = Vec::new();
-        let entries = of_settings(Kind::Parameter, "", parameters);
+        let entries =
+            surus_pure::postgres::guc::entries::of_settings(Kind::Parameter, "", parameters);
         read(&trial, entries, &mut found).await?;
         Ok(found.into_iter().map(|refusal| (refusal.entry.name, refusal.reason)).collect())
     }

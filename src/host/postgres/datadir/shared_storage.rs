@@ -139,7 +139,12 @@ mod tests {
         let results = [
             ("removal", server.clear_data_directory().await),
             ("move", server.move_aside("diverged").await.map(drop)),
-            ("pg_rewind", server.rewind_by(server.tool("pg_rewind"), Duration::MAX).await),
+            (
+                "pg_rewind",
+                server
+                    .rewind(server.tool("pg_rewind"), Duration::MAX, |_| false, |_| async { false })
+                    .await,
+            ),
             ("restore", server.begin_restore("delta").await.map(drop)),
             ("WAL removal", server.free_wal_space(u64::MAX, Lsn(u64::MAX), Vec::new()).await),
         ];

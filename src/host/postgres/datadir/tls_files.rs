@@ -171,7 +171,7 @@ mod tests {
 
         let command = format!("cp {} {}", dir.path().join("key").display(), path.display());
         let call = Call { name: "delta", command: &command, arguments: vec![], keep_data: true };
-        let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+        let result = server.run_method_alone(&call, &Remote::default(), &mut |_| {}).await;
         result.expect("the method replaces the certificate");
         assert_eq!(found(&server), "renewed");
     }

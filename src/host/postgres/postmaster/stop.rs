@@ -261,6 +261,7 @@ impl Server {
     }
 
     /// Waits until the current postmaster exits and returns its PID, or `None` if there is none.
+    #[cfg(feature = "testing")]
     pub async fn watch_postmaster(&self) -> Option<i32> {
         let handle = self.postmaster_handle().await.ok().flatten()?;
         handle.exited().await;

@@ -15,7 +15,6 @@ use crate::postgres::process::command::{Output, Program, Stream, expand_option, 
 use crate::postgres::{DataDir, Postmaster, Server, TOOL_TIMEOUT};
 use crate::progress::RunningStep;
 use surus_pure::cluster::facts::wait::CommandKind;
-use surus_pure::cluster::progress::Step;
 use surus_pure::config::value::tool_options::BASEBACKUP_FORBIDDEN;
 use surus_pure::postgres::format::basebackup_progress;
 use surus_pure::postgres::format::controldata::Control;
@@ -193,19 +192,22 @@ impl Server {
         Ok(long_options(&output.stdout))
     }
 
-    /// Runs a configured replica method. Check its result with [`Server::verify_copy`].
-    pub async fn run_method(
+    /// Runs a replica method for a test, as a step of its own and without options.
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn run_method_alone(
         &self,
         call: &Call<'_>,
         from: &Remote,
         on_event: OnCopyEvent<'_>,
     ) -> Result<Output, Problem> {
-        self.run_method_as(&RunningStep::begin(Step::BaseBackup), call, from, &[], on_event).await
+        let step = RunningStep::begin(surus_pure::cluster::progress::Step::BaseBackup);
+        self.run_method(&step, call, from, &[], on_event).await
     }
 
-    /// Like [`Server::run_method`], and counts the method's work as progress of `step`. `options`
-    /// are those of pg_basebackup, whose `waldir` also receives the WAL of a method.
-    pub(crate) async fn run_method_as(
+    /// Runs a configured replica method, and counts its work as progress of `step`. `options` are
+    /// those of pg_basebackup, whose `waldir` also receives the WAL of a method. Check the result
+    /// with [`Server::verify_copy`].
+    pub(crate) async fn run_method(
         &self,
         step: &RunningStep,
         call: &Call<'_>,

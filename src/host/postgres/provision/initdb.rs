@@ -70,7 +70,8 @@ impl Server {
             .reported_as(CommandKind::Tool, "initdb")
     }
 
-    /// Like [`Server::begin_initdb`], but also seals the cluster.
+    /// Creates and seals an empty cluster for a test.
+    #[cfg(feature = "testing")]
     pub async fn initdb(
         &self,
         options: &[String],

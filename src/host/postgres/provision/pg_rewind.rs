@@ -1,5 +1,4 @@
 //! Runs pg_rewind, so that a diverged data directory can follow another server.
-use std::future::ready;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -26,24 +25,19 @@ use surus_pure::problem::{Problem, problem};
 const FIRST_CHANGE: &str = "need to copy";
 
 impl Server {
-    /// Rewinds the stopped data directory to where its history diverges from the source's.
-    ///
-    /// While pg_rewind runs, the directory is marked as unfinished (`rewind`). A failure before the
-    /// first change removes the marker, unless the server was a crashed standby. A later failure
-    /// leaves the marker, because the data is then inconsistent. On success, the marker is removed
-    /// once all data is on disk. The rewind fails if pg_rewind waits for restore_command for longer
-    /// than `restore_max`, or if its transfer stands still.
-    pub async fn rewind(
+    /// Rewinds from `from` for a test, without retries.
+    #[cfg(any(test, feature = "testing"))]
+    pub async fn rewind_once(
         &self,
         from: &Remote,
         options: &[String],
         restore_max: Duration,
     ) -> Result<(), Problem> {
         let program = self.rewind_program(from, options).await?;
-        self.rewind_by(program, restore_max).await
+        self.rewind(program, restore_max, |_| false, |_| async { false }).await
     }
 
-    /// Returns the pg_rewind command for [`Server::rewind_by`].
+    /// Returns the pg_rewind command for [`Server::rewind`].
     ///
     /// # Errors
     /// Returns an error if pg_rewind cannot currently be run, or not with these options. This
@@ -78,18 +72,18 @@ impl Server {
         Ok(program.env("PGOPTIONS", settings))
     }
 
-    /// Like [`Server::rewind`], with a prepared command.
+    /// Rewinds the stopped data directory to where its history diverges from the source's.
     ///
-    /// # Errors
-    /// See [`Server::rewind`].
-    pub async fn rewind_by(&self, program: Program, restore_max: Duration) -> Result<(), Problem> {
-        self.rewind_with(program, restore_max, |_| false, |_| ready(false)).await
-    }
-
-    /// Like [`Server::rewind_by`]. `is_lost` tells whether to stop waiting for the source, given
-    /// whether the data has changed. A crashed standby stays marked after any failure, so it is
-    /// retried here, for as long as `may_retry` permits. That function also waits for the delay.
-    pub(crate) async fn rewind_with<F: Future<Output = bool>>(
+    /// While pg_rewind runs, the directory is marked as unfinished (`rewind`). A failure before the
+    /// first change removes the marker, unless the server was a crashed standby. A later failure
+    /// leaves the marker, because the data is then inconsistent. On success, the marker is removed
+    /// once all data is on disk. The rewind fails if pg_rewind waits for restore_command for longer
+    /// than `restore_max`, or if its transfer stands still.
+    ///
+    /// `is_lost` tells whether to stop waiting for the source, given whether the data has changed.
+    /// A crashed standby stays marked after any failure, so it is retried here, for as long as
+    /// `may_retry` permits. That function also waits for the delay.
+    pub(crate) async fn rewind<F: Future<Output = bool>>(
         &self,
         program: Program,
         restore_max: Duration,
@@ -283,7 +277,7 @@ mod tests {
         let server = with_programs(dir.path(), &[("pg_rewind", help)]);
         let is_refused = async |option: &str| {
             let (from, options) = (Remote::default(), [option.to_owned()]);
-            let result = server.rewind(&from, &options, Duration::ZERO).await;
+            let result = server.rewind_once(&from, &options, Duration::ZERO).await;
             result.expect_err("there is no cluster").says("cannot be given")
         };
         assert!(is_refused("--target-pgdata=/x").await && is_refused("--no-snyc").await);
@@ -382,7 +376,7 @@ mod tests {
                 ("pg_rewind", "test $1 = --help && exit; echo \"$PGOPTIONS\" >&2; exit 1"),
             ];
             let server = with_programs(dir.path(), &programs);
-            let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+            let result = server.rewind_once(&Remote::default(), &[], Duration::from_secs(60)).await;
             let message = result.expect_err("pg_rewind fails");
             assert!(message.says("-c statement_timeout=0"), "{message}");
             message.says(" -c idle_session_timeout=0")
@@ -404,7 +398,7 @@ mod tests {
             ("pg_rewind", "test $1 = --help && exit; env | grep ^WALG_DOWNLOAD >&2; exit 1"),
         ];
         let server = with_programs(dir.path(), &programs);
-        let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+        let result = server.rewind_once(&Remote::default(), &[], Duration::from_secs(60)).await;
         let message = result.expect_err("pg_rewind fails");
         assert!(message.says("WALG_DOWNLOAD_CONCURRENCY=1"), "{message}");
     }
@@ -426,7 +420,7 @@ mod tests {
             }
         };
         tokio::select! {
-            ended = server.rewind(&from, &[], Duration::from_secs(90)) => panic!("{ended:?}"),
+            ended = server.rewind_once(&from, &[], Duration::from_secs(90)) => panic!("{ended:?}"),
             () = is_reported => {}
         }
     }
@@ -452,7 +446,7 @@ mod tests {
                 ("pg_rewind", rewinds.as_str()),
             ];
             let server = with_programs(dir.path(), &programs);
-            let result = server.rewind(&Remote::default(), &[], Duration::from_secs(60)).await;
+            let result = server.rewind_once(&Remote::default(), &[], Duration::from_secs(60)).await;
             assert!(result.expect_err("pg_rewind fails").says(message), "{state}");
             assert_eq!(
                 server.data().unfinished(),
@@ -475,7 +469,7 @@ mod tests {
             ];
             let server = with_programs(dir.path(), &programs);
             let (program, limit) = (server.tool("pg_rewind"), Duration::from_secs(60));
-            let result = server.rewind_with(program, limit, |_| false, |_| ready(true)).await;
+            let result = server.rewind(program, limit, |_| false, |_| async { true }).await;
             assert_eq!(result.is_ok(), is_rewound, "{result:?}");
             server.unmark_unchanged_rewind().await.expect("checked");
             assert_eq!(server.data().unfinished() == Ok(None), is_rewound);

@@ -26,13 +26,10 @@ const CHECKPOINT_TIMELINE_QUERY: &str =
 
 impl Server {
     /// Promotes the server and waits until it accepts writes. Returns its new timeline and LSN.
-    pub async fn promote(&self, timeout: Duration) -> Result<(u32, Lsn), Problem> {
-        self.promote_with(None, timeout).await
-    }
-
-    /// Like [`Server::promote`], with a session that is already open. Clients are waiting, and a
-    /// login takes as long as the promotion itself.
-    pub async fn promote_with(
+    ///
+    /// `open` is a session to reuse. Clients are waiting, and a login takes as long as the
+    /// promotion itself.
+    pub async fn promote(
         &self,
         open: Option<Arc<Session>>,
         timeout: Duration,
@@ -100,7 +97,7 @@ impl Server {
     }
 
     /// Makes the next promotion start the timeline that was reserved for this lease, and returns
-    /// the session for [`Server::promote_with`].
+    /// the session for [`Server::promote`].
     ///
     /// PostgreSQL chooses the first timeline ID that has no history file, so history files are
     /// written for the IDs in between. They do not continue the current timeline, so a running

@@ -7,11 +7,9 @@ use std::time::{Duration, Instant};
 
 use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::{blocking, parent, pids, read, start_ticks};
-use crate::postgres::client::urgent;
 use crate::postgres::{Postmaster, Server};
 use surus_pure::cluster::failover::promotion_progress::has_begun;
 use surus_pure::postgres::format::process_title::{awaited_file, is_startup_process};
-use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -114,16 +112,6 @@ impl Server {
                 (None, _) => None,
             };
         }
-    }
-
-    /// Returns the replay LSN and the segment in the startup process's title, where available.
-    pub async fn replay_progress(&self) -> (Option<Lsn>, Option<String>) {
-        let activity = self.startup_activity().await;
-        let segment =
-            activity.and_then(|activity| activity.split(' ').next_back().map(str::to_owned));
-        let Ok(session) = self.urgent_session().await else { return (None, segment) };
-        let position = session.value(urgent::REPLAY_POSITION).await;
-        (position.ok().flatten().and_then(|text| text.parse().ok()), segment)
     }
 }
 
@@ -257,7 +245,6 @@ mod tests {
         let title = format!("postgres: demo: startup recovering {segment}");
         let _startup = Process::start(&server, &title, "sleep 60 &");
         assert_eq!(server.startup_activity().await, Some(format!("recovering {segment}")));
-        assert_eq!(server.replay_progress().await, (None, Some(segment.to_owned())));
         let restores = || server.restore_command_hangs(Duration::ZERO);
         let ends = || server.recovery_end_command_hangs(Duration::ZERO);
         let name = |pid: i32| {

@@ -20,9 +20,7 @@ use surus_pure::config::{HostPort, PgUser};
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::wal::local::{LocalWal, last_run};
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::timeline_history::{
-    self, Divergence, LastRun, Lineage, Switch, divergence,
-};
+use surus_pure::postgres::wal::timeline_history::{self, LastRun, Lineage, Switch};
 use surus_pure::problem::{Problem, problem};
 
 /// SQLSTATE for an object in use. Codes are matched because messages may be in any language.
@@ -97,11 +95,6 @@ impl Server {
         output.successful(&name).map(|_| true)
     }
 
-    /// Returns true if a client is streaming through this slot on the server at `from`.
-    pub async fn remote_slot_is_busy(&self, from: &Remote, slot: &str) -> Result<bool, Problem> {
-        Ok(matches!(self.remote_slot_state(from, slot).await?, SlotState::Held(_)))
-    }
-
     /// Returns the restart LSN of a physical slot on the server at `from`, if the slot exists and
     /// retains WAL. This requires PostgreSQL 15.
     pub(crate) async fn remote_slot_position(
@@ -143,13 +136,19 @@ impl Server {
 
     /// Compares the stopped cluster's history with that of `leader`. `replayed` is the last known
     /// replay LSN of a standby, which may be ahead of its control file.
+    #[cfg(any(test, feature = "testing"))]
     pub async fn check_divergence(
         &self,
         leader: &Lineage,
         replayed: Option<Lsn>,
-    ) -> Result<Divergence, Problem> {
+    ) -> Result<timeline_history::Divergence, Problem> {
         let local = self.local_wal(leader, replayed.map(|lsn| (0, lsn))).await?;
-        Ok(divergence(local.timeline, local.history.as_deref(), local.end, leader))
+        Ok(timeline_history::divergence(
+            local.timeline,
+            local.history.as_deref(),
+            local.end,
+            leader,
+        ))
     }
 
     /// Returns the timeline of the last record that the local standby has replayed. The connection
@@ -242,6 +241,7 @@ impl Server {
     /// Checks for a timeline ID collision, in which the leader's timeline has the same ID as the
     /// local one but a different history. A streaming standby does not notice this. Returns a
     /// description of the difference.
+    #[cfg(feature = "testing")]
     pub async fn timeline_collision(&self, leader: &Lineage) -> Result<Option<String>, Problem> {
         let timeline = self.control().await?.position().0;
         Ok(timeline_history::timeline_collision(
@@ -333,7 +333,8 @@ mod tests {
         for (script, is_busy) in answers {
             let dir = tempfile::tempdir().expect("a directory");
             let server = with_programs(dir.path(), &[("psql", script.as_str())]);
-            let result = server.remote_slot_is_busy(&Remote::default(), "one").await;
+            let result = server.remote_slot_state(&Remote::default(), "one").await;
+            let result = result.map(|state| matches!(state, SlotState::Held(_)));
             assert_eq!(result.map_err(drop), is_busy, "{script}");
         }
     }

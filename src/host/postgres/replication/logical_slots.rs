@@ -39,7 +39,7 @@ const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
 /// The sessions of one round of advances, by database.
 #[derive(Default)]
-pub(crate) struct SlotSessions(BTreeMap<String, Session>);
+pub struct SlotSessions(BTreeMap<String, Session>);
 
 impl Server {
     /// Creates a logical slot. Waits without a timeout for all current transactions to finish.
@@ -66,19 +66,11 @@ impl Server {
     /// Advances a logical slot. PostgreSQL reads all WAL up to the target, and keeps no progress if
     /// it is interrupted, so there is no timeout. A slot that is already further ahead is no error.
     ///
+    /// The session stays in `sessions` for the database's next slot.
+    ///
     /// # Errors
     /// Returns PostgreSQL's error, for example if required WAL is missing on this server.
     pub async fn advance_logical_slot(
-        &self,
-        name: &str,
-        database: &str,
-        to: Lsn,
-    ) -> Result<(), Problem> {
-        self.advance_in_sessions(&mut SlotSessions::default(), name, database, to).await
-    }
-
-    /// Like [`Server::advance_logical_slot`], but keeps the session for the database's next slot.
-    pub(crate) async fn advance_in_sessions(
         &self,
         sessions: &mut SlotSessions,
         name: &str,

@@ -66,17 +66,9 @@ const REWIND_FUNCTIONS: [&str; 4] = [
 
 impl Server {
     /// Creates or alters each role in order. Only password verifiers are sent to the server.
-    pub async fn create_roles(&self, roles: &[Role]) -> Result<(), Problem> {
-        self.create_roles_with_scram(roles, &[]).await
-    }
-
-    /// Like [`Server::create_roles`], but the roles named in `scram` get a SCRAM verifier even if
-    /// `password_encryption` is `md5`.
-    pub(crate) async fn create_roles_with_scram(
-        &self,
-        roles: &[Role],
-        scram: &[String],
-    ) -> Result<(), Problem> {
+    ///
+    /// The roles named in `scram` get a SCRAM verifier even if `password_encryption` is `md5`.
+    pub async fn create_roles(&self, roles: &[Role], scram: &[String]) -> Result<(), Problem> {
         // Retry, so that one slow login does not abandon a restore that may have taken hours.
         let session = Session::open_with_retries(&self.connection, "Surus roles").await?;
         session.run(DISABLE_LOGGING).await?;
@@ -166,7 +158,7 @@ mod tests {
         let server = Server { connection: connection.await, ..Server::example(dir.path()) };
         let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
         let role = Role { name, password, kind: RoleKind::Replication };
-        server.create_roles(&[role]).await.expect("the server responds");
+        server.create_roles(&[role], &[]).await.expect("the server responds");
         let queries: Vec<String> = queries.try_iter().collect();
         let first = |text: &str| queries.iter().position(|query| query.contains(text));
         let quiet =
@@ -190,7 +182,7 @@ mod tests {
         let (name, password) = (String::from("rep"), Some(Secret("hunter2".into())));
         let role = Role { name, password, kind: RoleKind::Replication };
         let superuser = Role { kind: RoleKind::Superuser, ..role.clone() };
-        server.create_roles(&[role, superuser]).await.expect("the server responds");
+        server.create_roles(&[role, superuser], &[]).await.expect("the server responds");
         let verifiers = queries.try_iter().filter(|query| query.contains("SCRAM-SHA-256$5000:"));
         assert_eq!(verifiers.count(), 2);
     }

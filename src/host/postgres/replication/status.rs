@@ -11,7 +11,6 @@ use tokio_postgres::SimpleQueryRow;
 use crate::postgres::Connection;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::kept::Kept;
-use crate::postgres::client::owner::HEARTBEAT;
 use crate::postgres::client::session::Session;
 use crate::postgres::client::{bytes, urgent};
 use names::Names;
@@ -97,11 +96,13 @@ const CONTROL_QUERY: &str = "SELECT system_identifier, redo_lsn, \
 
 /// Queries the server over a persistent connection. A refused login is retried with backoff.
 #[derive(Default)]
+#[cfg(feature = "testing")]
 pub struct Monitor {
     session: Option<Arc<Kept>>,
     polls: Polls,
 }
 
+#[cfg(feature = "testing")]
 impl Monitor {
     /// Queries the facts once, and reconnects once if the connection was lost. Takes at most about
     /// 6 s, unless `to` has a longer statement timeout. Closes the old connection if `to` changed.
@@ -111,14 +112,10 @@ impl Monitor {
     /// returned again.
     pub async fn facts(&mut self, to: &Connection) -> Result<SqlFacts, Refusal> {
         self.session.take_if(|kept| !kept.serves(to));
-        let kept = self.session.get_or_insert_with(|| Kept::new(to, HEARTBEAT, preparation()));
+        let kept = self.session.get_or_insert_with(|| {
+            Kept::new(to, crate::postgres::client::owner::HEARTBEAT, preparation())
+        });
         self.polls.run(kept, to).await
-    }
-
-    /// Returns the session of the last query, if it is still open. The caller must not leave a
-    /// transaction open or change a setting.
-    pub fn session(&self) -> Option<Arc<Session>> {
-        self.session.as_ref()?.current()
     }
 }
 

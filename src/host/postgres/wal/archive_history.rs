@@ -72,18 +72,11 @@ impl Server {
     /// Archives the histories below `timeline`, on which this server is the primary, so that
     /// recovery from any older backup can reach it. Also writes missing histories to pg_wal for
     /// replicas.
+    ///
+    /// Skips the files that `restore_command` finds. Such a file may belong to another server,
+    /// whose WAL would be unusable if it were replaced. `complete_to` is the timeline of a leader
+    /// that is known to have finished this work.
     pub async fn archive_histories_up_to(
-        &self,
-        timeline: u32,
-        archiving: &Archiving,
-    ) -> Result<HistoryArchiving, Problem> {
-        self.archive_missing_histories(timeline, archiving, None, None).await
-    }
-
-    /// Like [`Server::archive_histories_up_to`], but skips the files that `restore_command` finds.
-    /// Such a file may belong to another server, whose WAL would be unusable if it were replaced.
-    /// `complete_to` is the timeline of a leader that is known to have finished this work.
-    pub(crate) async fn archive_missing_histories(
         &self,
         timeline: u32,
         archiving: &Archiving,

@@ -13,7 +13,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use super::archive_history::Archiving;
 use crate::os::fs::Files;
 use crate::os::procfs::{self, blocking};
 use crate::postgres::{Server, Wal};
@@ -66,18 +65,10 @@ impl Server {
 
     /// Runs archive_command for the `waiting` files of a stopped server, and marks each success as
     /// archived. Gives up after two consecutive failures, one timed-out run, or `timeout`.
-    pub async fn archive_waiting(
-        &self,
-        command: &str,
-        waiting: Vec<String>,
-        timeout: Duration,
-    ) -> Result<ArchiveOutcome, Problem> {
-        self.archive_backlog(command, waiting, timeout, &Preservation::of(Originals::Stay)).await
-    }
-
-    /// Like [`Server::archive_waiting`]. If the files can be preserved, gives up as soon as the rest
-    /// would exceed `timeout`. Otherwise only a standstill ends it, unless `timeout` is shorter.
-    pub(crate) async fn archive_backlog(
+    ///
+    /// If the files can be preserved, gives up as soon as the rest would exceed `timeout`.
+    /// Otherwise only a standstill ends it, unless `timeout` is shorter.
+    pub(crate) async fn archive_waiting(
         &self,
         command: &str,
         waiting: Vec<String>,
@@ -167,20 +158,6 @@ impl Server {
     /// file fails too, or failures have taken `refused_max` in total. `last` is then set to the
     /// current file, and the next call resumes after it.
     pub async fn archive_preserved(
-        &self,
-        archiving: &Archiving,
-        refused_max: Duration,
-        last: &mut String,
-    ) -> Result<ArchiveOutcome, Problem> {
-        let command = match archiving {
-            Archiving::Command(command) => Some(command.as_str()),
-            Archiving::Off | Archiving::Waiting | Archiving::Library => None,
-        };
-        self.archive_preserved_with(command, refused_max, last).await
-    }
-
-    /// Like [`Server::archive_preserved`]. Without a `command`, the server's archiver does the work.
-    pub(crate) async fn archive_preserved_with(
         &self,
         command: Option<&str>,
         refused_max: Duration,

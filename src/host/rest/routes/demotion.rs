@@ -43,7 +43,9 @@ pub(crate) async fn check(handle: &Handle, body: Body<'_>) -> Reply {
     };
     let (view, end) = (handle.view.borrow().clone(), snapshot(handle, end_of_wal));
     let identity = view.cluster.system_identifier();
-    let choice = remote_choice::poll((&own, &server), &section, identity, POLL_TIMEOUT).await;
+    let choice =
+        remote_choice::poll((&own, &server), &section, identity, POLL_TIMEOUT, &Default::default())
+            .await;
     match view.cluster.check_successor(&choice.facts, end) {
         Ok(text) => Reply::text(200, text),
         Err(problem) => Reply::text(409, problem),

@@ -64,11 +64,13 @@ impl SledLog {
     }
 
     /// Writes the node's identity synchronously and durably.
+    #[cfg(any(test, feature = "testing"))]
     pub fn write_identity(&mut self, identity: &Identity) -> io::Result<Duration> {
         self.write(LogWrite { identity: Some(identity.clone()), ..LogWrite::default() })
     }
 
     /// Writes the cluster formation record synchronously and durably.
+    #[cfg(any(test, feature = "testing"))]
     pub fn write_genesis(&mut self, genesis: &Value) -> io::Result<Duration> {
         self.write(LogWrite { genesis: Some(genesis.clone()), ..LogWrite::default() })
     }

@@ -1,22 +1,15 @@
-//! The thread that writes the Raft log. It writes in order, keeps disk I/O off the reactor and
-//! tracks the age of pending writes.
-use std::collections::VecDeque;
+//! The thread that writes the Raft log. It writes in order, and keeps disk I/O off the reactor.
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{LogStore, LogWrite};
 use crate::os::allocator::release_free_memory;
 
-/// Sequence numbers and submission times of the pending writes, oldest first.
-type Pending = Arc<Mutex<VecDeque<(u64, Instant)>>>;
-
 /// Passes writes to a dedicated thread. Dropping this value waits for all submitted writes.
 pub struct LogWriter {
     jobs: Option<Sender<(u64, LogWrite)>>,
-    pending: Pending,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -28,25 +21,16 @@ impl LogWriter {
         on_complete: impl FnMut(u64, io::Result<Duration>) + Send + 'static,
     ) -> io::Result<LogWriter> {
         let (jobs, receiver) = channel();
-        let pending = Pending::default();
-        let shared = pending.clone();
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
-            .spawn(move || write_loop(store, receiver, shared, on_complete))?;
-        Ok(LogWriter { jobs: Some(jobs), pending, thread: Some(thread) })
+            .spawn(move || write_loop(store, receiver, on_complete))?;
+        Ok(LogWriter { jobs: Some(jobs), thread: Some(thread) })
     }
 
     /// Queues a write without blocking. The callback receives `number` together with the result.
     pub fn submit(&self, number: u64, write: LogWrite) {
-        lock(&self.pending).push_back((number, Instant::now()));
         let jobs = self.jobs.as_ref().expect("the channel exists until drop");
         jobs.send((number, write)).expect("the writer thread runs until drop");
-    }
-
-    /// Returns the age of the oldest pending write, or `None` if there is none. An arbiter whose
-    /// append is stuck for too long must step down.
-    pub fn age_of_oldest_pending(&self) -> Option<Duration> {
-        lock(&self.pending).front().map(|(_, since)| since.elapsed())
     }
 }
 
@@ -62,22 +46,16 @@ impl Drop for LogWriter {
 fn write_loop(
     mut store: impl LogStore,
     jobs: Receiver<(u64, LogWrite)>,
-    pending: Pending,
     mut on_complete: impl FnMut(u64, io::Result<Duration>),
 ) {
     for (number, write) in jobs {
         let compacts = write.compact_to.is_some();
         let result = store.write(write);
-        lock(&pending).pop_front();
         on_complete(number, result);
         if compacts {
             release_free_memory();
         }
     }
-}
-
-fn lock(pending: &Pending) -> MutexGuard<'_, VecDeque<(u64, Instant)>> {
-    pending.lock().expect("the mutex is not poisoned")
 }
 
 #[cfg(test)]
@@ -95,29 +73,19 @@ mod tests {
     }
 
     #[test]
-    fn writes_complete_in_order_and_age_tracks_oldest() {
+    fn writes_complete_in_order() {
         let (permit, wait) = channel();
         let (report, results) = channel();
         let writer = LogWriter::start(Slow(wait), move |number, result| {
             report.send((number, result.is_ok())).expect("the test is running");
         })
         .expect("a thread starts");
-        assert_eq!(writer.age_of_oldest_pending(), None);
         writer.submit(1, LogWrite::default());
-        std::thread::sleep(Duration::from_millis(30));
-        let second = Instant::now();
         writer.submit(2, LogWrite::default());
-        assert!(writer.age_of_oldest_pending() >= Some(Duration::from_millis(30)));
         permit.send(Ok(())).expect("the writer thread is running");
         assert_eq!(results.recv(), Ok((1, true)));
-        let age = writer.age_of_oldest_pending();
-        assert!(
-            age.is_some() && age <= Some(second.elapsed()),
-            "the age is that of the second write"
-        );
         permit.send(Err(io::Error::other("disk gone"))).expect("the writer thread is running");
         assert_eq!(results.recv(), Ok((2, false)));
-        assert_eq!(writer.age_of_oldest_pending(), None);
     }
 
     /// The database is closed afterwards, so a still queued promise would be lost on exit.

@@ -208,11 +208,6 @@ impl Cutover {
     pub fn is_undoing(&self) -> bool {
         self.stage == Stage::Switching && self.switches > 0
     }
-
-    /// Returns true if the cluster uses the data from before the operation again.
-    pub fn is_undone(&self) -> bool {
-        self.switches > 0 && self.switches.is_multiple_of(2)
-    }
 }
 
 impl Job {

@@ -134,12 +134,9 @@ impl Cause {
     }
 
     /// Returns the reason for a `LeaseOver` command.
-    pub(crate) fn expiry_reason(self, name: &str, ttl_ms: Millis) -> String {
-        self.expiry_reason_with(name, ttl_ms, "")
-    }
-
-    /// Like [`Cause::expiry_reason`], with the error that the holder reported, which may be empty.
-    pub(crate) fn expiry_reason_with(self, name: &str, ttl_ms: Millis, error: &str) -> String {
+    ///
+    /// `error` is the error that the holder reported, and may be empty.
+    pub(crate) fn expiry_reason(self, name: &str, ttl_ms: Millis, error: &str) -> String {
         let expired = format!("primary {name} has not renewed its lease for {}", duration(ttl_ms));
         match self {
             Cause::Unreachable | Cause::NotRenewed => self.reason(&expired, ""),

@@ -39,11 +39,6 @@ pub fn missing_rows(cluster: &ClusterState, command: &Command) -> Vec<Command> {
 }
 
 impl ClusterState {
-    /// Returns the leader change that branched off at the switch point `left`.
-    pub fn change_at(&self, left: Switch) -> Option<&LeaderChange> {
-        self.leader_changes.iter().rev().find(|change| change.left == Some(left))
-    }
-
     pub(crate) fn record_phases(&mut self, change: LeaderChange) -> Outcome {
         if self.leader_changes.iter().any(|known| known.epoch == change.epoch) {
             return Outcome::refused("the phases of this leader change are already recorded");
@@ -112,8 +107,6 @@ mod tests {
         }
         assert!(matches!(state.record_phases(change(102)), Outcome::Refused(_)));
         assert_eq!((state.leader_changes.len(), state.leader_changes[0].epoch), (CHANGES_MAX, 3));
-        let found = |at| state.change_at(left(at)).map(|change| change.epoch);
-        assert_eq!((found(7), found(2)), (Some(7), None));
     }
 
     #[test]

@@ -4,10 +4,8 @@
 //! takes. Stopping it would discard this work, because replay resumes from the last restartpoint.
 //! The next candidate, which is also chosen by received WAL, would have just as much to replay.
 use crate::cluster::Millis;
-use crate::cluster::progress::{Measure, Progress, Share, Step};
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync::sync_set_has_standbys_of;
-use crate::postgres::wal::lsn::Lsn;
 
 /// Time for which a promotion may stand still, in addition to the restore_command timeout.
 const REPLAY_STALL_MS: Millis = 110_000;
@@ -29,37 +27,6 @@ impl PromotionTimeouts {
     pub fn new(needs_archive: bool, retry_timeout_ms: Millis) -> PromotionTimeouts {
         let restore_ms = if needs_archive { NEEDED_ARCHIVE_TIMEOUT_MS } else { retry_timeout_ms };
         PromotionTimeouts { restore_ms, standstill_ms: restore_ms + REPLAY_STALL_MS }
-    }
-}
-
-/// The last observed progress of WAL replay, as a [`Progress`] of positions and segment names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReplayProgress(Progress);
-
-impl Default for ReplayProgress {
-    fn default() -> ReplayProgress {
-        ReplayProgress::begin(0)
-    }
-}
-
-impl ReplayProgress {
-    pub fn begin(now: Millis) -> ReplayProgress {
-        ReplayProgress(Progress::begin(Step::Promotion, now))
-    }
-
-    /// Records an observation at `now` and returns how long replay has been stalled, in ms. A value
-    /// that could not be observed is `None` and is not progress.
-    pub fn observe(
-        &mut self,
-        now: Millis,
-        position: Option<Lsn>,
-        segment: Option<String>,
-    ) -> Millis {
-        let digest = |sum: u64, byte: u8| sum.wrapping_mul(31).wrapping_add(byte.into());
-        let work = segment.map(|name| name.bytes().fold(0, digest));
-        let share = position.map(|position| Share { done: position.0, total: 0 });
-        self.0.observe(Measure { work, share }, now);
-        self.0.idle_ms(now)
     }
 }
 
@@ -86,43 +53,11 @@ pub fn has_declined(at: Millis, ttl_ms: Millis, now: Millis) -> bool {
     now < at.saturating_add(ttl_ms)
 }
 
-/// Returns true if a write to the data directory's disk, or a new client connection, has been
-/// pending since `begun` for longer than the effective ttl. A leader in this condition steps down,
-/// and a standby is not promoted.
-pub fn hangs_since(begun: Millis, ttl_ms: Millis, now: Millis) -> bool {
-    now > begun.saturating_add(ttl_ms)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::cluster::membership::node_key::NodeKey;
     use crate::cluster::state::Sync;
-
-    /// With a fixed timeout of two minutes, a replica that is ten minutes behind would be restarted
-    /// indefinitely.
-    #[test]
-    fn progressing_replay_never_times_out() {
-        let mut replay = ReplayProgress::begin(0);
-        for minute in 1..60 {
-            let at = Some(Lsn(minute));
-            assert_eq!(replay.observe(minute * 60_000, at, None), 0, "minute {minute}");
-        }
-        let segment = |name: &str| Some(String::from(name));
-        assert_eq!(
-            replay.observe(3_600_000, None, segment("03")),
-            0,
-            "the server accepts no connections"
-        );
-        assert_eq!(replay.observe(3_700_000, None, segment("03")), 100_000);
-        assert_eq!(replay.observe(3_710_000, None, None), 110_000, "nothing could be observed");
-        assert_eq!(
-            replay.observe(3_710_000, Some(Lsn(59)), None),
-            110_000,
-            "the position is unchanged"
-        );
-        assert_eq!(ReplayProgress::begin(5_000).observe(5_500, None, None), 500);
-    }
 
     #[test]
     fn reserved_timeline_is_started_only_once() {
@@ -145,12 +80,6 @@ mod tests {
     #[test]
     fn failed_pre_promote_blocks_member_for_one_ttl() {
         assert!(has_declined(1_000, 30_000, 30_999) && !has_declined(1_000, 30_000, 31_000));
-    }
-
-    /// A checkpoint may keep a disk busy for seconds.
-    #[test]
-    fn wait_longer_than_ttl_is_a_hang() {
-        assert!(!hangs_since(1_000, 30_000, 31_000) && hangs_since(1_000, 30_000, 31_001));
     }
 
     #[test]

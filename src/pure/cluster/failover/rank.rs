@@ -15,12 +15,9 @@ pub(crate) const OTHER_HISTORY: &str = " history=diverged";
 const RETAINS_MORE: &str = "retains the WAL of more physical slots";
 
 /// Returns the winner's ID and a verdict for each member.
-pub fn rank(election: &Election, candidates: &[Candidate]) -> (Option<u64>, Vec<Verdict>) {
-    rank_after(election, candidates, None)
-}
-
-/// Like [`rank`], but `last_primary` wins a tie that the names would otherwise decide.
-pub(crate) fn rank_after(
+///
+/// `last_primary` wins a tie that the names would otherwise decide.
+pub fn rank(
     election: &Election,
     candidates: &[Candidate],
     last_primary: Option<u64>,

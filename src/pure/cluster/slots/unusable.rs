@@ -5,12 +5,6 @@ use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::version::{Feature, Version};
 
-/// Like [`unusable_after`], for a standby that is known to have a successor.
-pub fn unusable(sql: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
-    let follows = dynamic.standby_cluster.is_some();
-    unusable_after(Some(if follows { Successor::Site } else { Successor::Member }), sql, dynamic)
-}
-
 /// Returns the names of the idle logical slots to drop on a standby, excluding `ignore_slots`.
 /// Without a successor there are none, because this member may become the primary again.
 ///
@@ -18,11 +12,7 @@ pub fn unusable(sql: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
 /// decode WAL written by another cluster. After another member has, only the leftover slots of a
 /// former leader are dropped (SL-6). Slots configured in `slots` track the leader, but nothing
 /// advances the rest.
-pub fn unusable_after(
-    successor: Option<Successor>,
-    sql: &SqlFacts,
-    dynamic: &Dynamic,
-) -> Vec<String> {
+pub fn unusable(successor: Option<Successor>, sql: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
     let Some(successor) = successor else { return Vec::new() };
     let follows = successor == Successor::Site;
     let decodes = Version(sql.server_version).has(Feature::DECODING_ON_STANDBYS);
@@ -69,12 +59,21 @@ mod tests {
                 "standby_cluster": standby_cluster})))
         };
         let primary = config(json!(null));
-        assert_eq!(unusable(&standby, &primary), ["left"]);
-        assert_eq!(unusable(&standby, &config(json!({"host": "a"}))), ["left", "cdc"]);
-        assert!(unusable_after(None, &standby, &primary).is_empty(), "it may lead again");
+        assert_eq!(unusable(Some(Successor::Member), &standby, &primary), ["left"]);
+        assert_eq!(
+            unusable(Some(Successor::Site), &standby, &config(json!({"host": "a"}))),
+            ["left", "cdc"]
+        );
+        assert!(unusable(None, &standby, &primary).is_empty(), "it may lead again");
         let leads = SqlFacts { in_recovery: false, ..standby.clone() };
-        assert!(unusable(&leads, &primary).is_empty(), "the consumer may reconnect");
+        assert!(
+            unusable(Some(Successor::Member), &leads, &primary).is_empty(),
+            "the consumer may reconnect"
+        );
         let decodes = SqlFacts { server_version: 160_001, ..standby };
-        assert!(unusable(&decodes, &primary).is_empty(), "a consumer may decode on this standby");
+        assert!(
+            unusable(Some(Successor::Member), &decodes, &primary).is_empty(),
+            "a consumer may decode on this standby"
+        );
     }
 }

@@ -29,12 +29,6 @@ pub enum RemoteRelation {
 pub const SLOT_BUSY_POLLS: u8 = 2;
 
 impl RemoteFacts {
-    /// Returns true if another server is using the slot, such as a former leader whose daemon has
-    /// died or a server of another cluster.
-    pub fn slot_is_taken(&self) -> bool {
-        self.slot_busy_looks >= SLOT_BUSY_POLLS
-    }
-
     /// Returns the facts of a primary at `r:5432`, for tests.
     #[cfg(any(test, feature = "testing"))]
     pub fn of_primary(identity: &str, timeline: u32) -> RemoteFacts {
@@ -189,7 +183,5 @@ mod tests {
             "the remote reported no timeline"
         );
         assert!(!is_behind_remote(Some(&remote(2)), None) && !is_behind_remote(None, None));
-        let busy = |slot_busy_looks| RemoteFacts { slot_busy_looks, ..remote(1) }.slot_is_taken();
-        assert!(!busy(1) && busy(2));
     }
 }

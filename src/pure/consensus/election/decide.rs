@@ -8,7 +8,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::failover::backlog::streaming_lag;
 use crate::cluster::failover::bounds::lower_bound::Sources;
 use crate::cluster::failover::eligibility::{Candidate, Election, eligible};
-use crate::cluster::failover::rank::{rank, rank_after};
+use crate::cluster::failover::rank::rank;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby_cluster::handover::LACKS_HANDOVER;
 use crate::cluster::standby_cluster::peer::NAMED_BY_OPERATOR;
@@ -111,13 +111,13 @@ fn rank_members<'a>(
         ctx.cluster.member_named(name).map(|(id, _)| id)
     };
     let last_primary = holder_if(LeaseEnd::wins_tie);
-    let all = rank_after(&election, &candidates(ctx, &fresh, |_| true), last_primary);
+    let all = rank(&election, &candidates(ctx, &fresh, |_| true), last_primary);
     // A primary that gave way in a crash loop may run as a standby, but would fail again.
     let was_down = holder_if(|end| end.observed.was_down);
     let Some(failed) = was_down.filter(|id| wanted.is_none() && all.0 == Some(*id)) else {
         return all;
     };
-    let others = rank(&election, &candidates(ctx, &fresh, |id| id != failed));
+    let others = rank(&election, &candidates(ctx, &fresh, |id| id != failed), None);
     if others.0.is_some() { others } else { all }
 }
 
@@ -286,7 +286,7 @@ mod tests {
         let chosen = |cause: Cause, ahead: Lsn| {
             let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
             let mut cluster = ClusterState { lease, epoch: 4, ..two_members() };
-            let reason = cause.expiry_reason("n2", 6_000);
+            let reason = cause.expiry_reason("n2", 6_000, "");
             let over = Command::LeaseOver { epoch: 4, reason, last: None, judged_at: None };
             let mut seen = LeaderSeen::default();
             seen.record_end(Ending::of(&cluster, &over.clone().into()).map(|it| it.end));

@@ -115,7 +115,7 @@ pub fn explain(
                 let cause = expiry_cause(ctx, (gossip, seen), lease.holder);
                 let outage = seen.reports.outage(ctx, true).filter(|it| it.cause == cause);
                 let error = outage.map_or("", |it| it.text.as_str());
-                *reason = cause.expiry_reason_with(name.unwrap_or("unknown"), lease.ttl_ms, error);
+                *reason = cause.expiry_reason(name.unwrap_or("unknown"), lease.ttl_ms, error);
             }
             return;
         }

@@ -5,7 +5,7 @@ use crate::cluster::state::{Decision, Purpose, Verdict};
 
 #[test]
 fn failover_messages_name_both_primaries_and_the_cause() {
-    let reason = Cause::Unreachable.expiry_reason("b", 5_000);
+    let reason = Cause::Unreachable.expiry_reason("b", 5_000, "");
     let command = Box::new(Command::LeaseOver { epoch: 1, reason, last: None, judged_at: None });
     assert_eq!(
         ConsensusEvent::Applied { index: 8, command }.to_string(),

@@ -39,10 +39,12 @@ fn restarted(cluster_id: &str) -> Consensus {
     let position =
         SavedPosition { system_identifier, epoch: 4, primary, copy: 1, timeline: 3, lsn };
     let (position, handover) = (Some(position), Some(HANDOVER));
-    restore_bounds(
-        &mut core,
-        SavedBounds { cluster_id: "c".into(), position, handover, promotion_hold: None },
-    );
+    core.restore_bounds(SavedBounds {
+        cluster_id: "c".into(),
+        position,
+        handover,
+        promotion_hold: None,
+    });
     core
 }
 

@@ -1,10 +1,12 @@
 use serde_json::json;
 
 use super::*;
+use crate::cluster::facts::failure::FailureKind;
 use crate::doctor::tests::{Fixture, NOW, fixture, found, ids};
-use crate::doctor::{failures, findings};
+use crate::doctor::{diagnosed, findings};
 use crate::patroni::snapshot::Snapshot;
 use crate::postgres::state::PgState;
+use crate::why::diagnosis::of_error;
 
 #[test]
 fn errors_of_configuration_file_are_shown_only_to_administrators() {
@@ -30,7 +32,7 @@ fn failed_check_is_a_warning_unless_an_outage_explains_it() {
 #[test]
 fn failed_start_does_not_suggest_reinit_if_its_cause_is_known() {
     let mut made = fixture();
-    let failed = failures::start_failed(&made.config, "lock file already exists");
+    let failed = diagnosed(of_error(FailureKind::Start, "lock file already exists"));
     made.host.prerequisites = vec![failed, port_taken_at_boot("15/main", 5432, "drop it".into())];
     assert_eq!(ids(&made), ["port_taken_at_boot", "start_failed"]);
     assert!(!found(&made)[1].remedy.contains("reinit"));

@@ -6,6 +6,7 @@ use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::{Initialize, Purpose};
 use crate::doctor::*;
 use crate::postgres::state::PgState;
+use crate::why::diagnosis::of_error;
 
 fn worst(made: &Fixture) -> Option<Severity> {
     found(made).first().map(|one| one.severity)
@@ -158,7 +159,7 @@ fn start_failure_replaces_symptoms_and_hides_output() {
     (made.sql(2).in_recovery, made.facts(1).state) = (false, PgState::StartFailed);
     made.host.not_listening_at = vec!["127.0.0.1:5432".into()];
     let error = "could not start PostgreSQL; postgres ended with exit code 1: private";
-    made.host.prerequisites = vec![failures::start_failed(&made.config, error)];
+    made.host.prerequisites = vec![diagnosed(of_error(FailureKind::Start, error))];
     assert_eq!(ids(&made), ["start_failed"]);
     assert_eq!(found(&made)[0].sentence, error);
     let Fixture { view, local, dynamic, config, host } = &made;

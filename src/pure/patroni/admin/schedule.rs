@@ -151,17 +151,6 @@ fn offset_in(
     }
 }
 
-/// Parses a timestamp like [`resolve`], and returns it with its offset, if any. A time without a
-/// date is on `today`, the current date at that offset. Returns `None` for invalid text and for a
-/// named zone.
-pub fn read(
-    text: &str,
-    today: impl Fn(Option<Offset>) -> Date,
-) -> Option<(DateTime, Option<Offset>)> {
-    let parts = syntax::parse(text, today(None).year()).ok().filter(|it| it.zone.is_none())?;
-    Some((civil_time(&parts, today(parts.offset)).ok()?, parts.offset))
-}
-
 /// Formats a timestamp like Python's `isoformat`, with microseconds only if they are nonzero.
 pub fn isoformat(civil: DateTime, offset: Offset) -> String {
     let micros = civil.subsec_nanosecond() / 1000;

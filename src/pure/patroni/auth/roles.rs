@@ -4,14 +4,14 @@ use serde_json::{Map, Value};
 use crate::config::RestRole;
 use crate::patroni::Answer;
 
-/// The first path segments of the reads whose response depends on the user, except `why`: the length
-/// of this array is part of the released API. Use [`depends_on_login`].
-pub const READS_BY_LOGIN: [&str; 6] = ["config", "dcs", "doctor", "dump", "events", "snapshot"];
+/// The first path segments of the reads whose response depends on the user.
+pub const READS_BY_LOGIN: [&str; 7] =
+    ["config", "dcs", "doctor", "dump", "events", "snapshot", "why"];
 
 /// Returns true if a login affects the response. The server checks the login of no other request,
 /// and clients send it only with these.
 pub fn depends_on_login(method: &str, segment: &str) -> bool {
-    method != "GET" || READS_BY_LOGIN.contains(&segment) || segment == "why"
+    method != "GET" || READS_BY_LOGIN.contains(&segment)
 }
 
 /// Returns the role required for a change, identified by its method and first path segment. Returns

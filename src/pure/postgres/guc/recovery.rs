@@ -21,15 +21,6 @@ pub enum Signal {
     Recovery,
 }
 
-impl Signal {
-    pub fn file_name(self) -> &'static str {
-        match self {
-            Signal::Standby => "standby.signal",
-            Signal::Recovery => "recovery.signal",
-        }
-    }
-}
-
 /// The parameter that sets the action at the recovery target: `pause`, `promote` or `shutdown`.
 const ACTION: &str = "recovery_target_action";
 

@@ -277,11 +277,6 @@ pub fn conf_text(include: &str, parameters: &Parameters, recovery: &Parameters) 
     text
 }
 
-/// Prepends a setting to the text of postgresql.conf, so that any other occurrence overrides it.
-pub fn with_default(text: &str, name: &str, value: &str) -> String {
-    format!("{name} = {}\n{text}", quoted(value))
-}
-
 /// Settings that could suppress the messages about settings read after them, or translate them.
 const MUTING: [&str; 4] =
     ["log_destination", "log_min_messages", "log_error_verbosity", "lc_messages"];

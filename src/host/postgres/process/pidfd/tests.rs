@@ -100,7 +100,7 @@ async fn promotion_is_not_requested_unless_recorded() {
     let mut running = std::process::Command::new("sleep").arg("60").spawn().expect("sleep starts");
     server.held.set(handle(running.id().cast_signed()));
     let refused = server
-        .promote(Duration::from_secs(30))
+        .promote(None, Duration::from_secs(30))
         .await
         .expect_err("the promotion cannot be recorded");
     let is_running = running.try_wait().is_ok_and(|ended| ended.is_none());

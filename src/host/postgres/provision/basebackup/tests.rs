@@ -98,7 +98,7 @@ async fn data_directory_is_created_for_keep_data_method() {
             fs::remove_dir_all(&server.data_dir).expect("the directory exists");
         }
         let call = Call { name: "delta", command: &command, arguments: Vec::new(), keep_data };
-        let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+        let result = server.run_method_alone(&call, &Remote::default(), &mut |_| {}).await;
         assert_eq!(result.is_ok(), finds_it, "keep_data: {keep_data}");
     }
 }
@@ -109,7 +109,7 @@ async fn method_does_not_restore_over_existing_cluster() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let call = Call { name: "tool", command: "true", arguments: vec![], keep_data: false };
-    let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+    let result = server.run_method_alone(&call, &Remote::default(), &mut |_| {}).await;
     let refused = result.expect_err("pg_wal exists");
     assert!(refused.says("is not empty"), "{refused}");
     assert_eq!(server.data().unfinished(), Ok(None));
@@ -147,7 +147,7 @@ async fn method_sees_no_stale_lock_and_may_not_create_symlink() {
     let (data, lock) = (server.data_dir.clone(), server.data_dir.join("postmaster.pid"));
     let run = async |command: String, keep_data: bool| {
         let call = Call { name: "tool", command: &command, arguments: vec![], keep_data };
-        server.run_method(&call, &Remote::default(), &mut |_| {}).await.map(drop)
+        server.run_method_alone(&call, &Remote::default(), &mut |_| {}).await.map(drop)
     };
     let check_no_lock = format!("test ! -e {}", lock.display());
     fs::write(&lock, "7").expect("written");
@@ -195,7 +195,7 @@ async fn copy_is_unfinished_if_sync_fails() {
     let spaces = server.data_dir.join("pg_tblspc");
     let command = format!("sh -c 'mkdir {0} && ln -s 7 {0}/7'", spaces.display());
     let call = Call { name: "tool", command: &command, arguments: vec![], keep_data: true };
-    let result = server.run_method(&call, &Remote::default(), &mut |_| {}).await;
+    let result = server.run_method_alone(&call, &Remote::default(), &mut |_| {}).await;
     let refused = result.expect_err("the symlink cannot be resolved");
     assert!(refused.says("could not resolve symlink"), "{refused}");
     assert_eq!(server.data().unfinished(), Ok(Some("tool".into())));

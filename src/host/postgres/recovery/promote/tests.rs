@@ -66,7 +66,7 @@ async fn promote_file_is_written_under_the_data_lock() {
         std::thread::sleep(Duration::from_millis(300));
         promote_file.exists()
     });
-    let (exists, promoted) = tokio::join!(earlier, server.promote(Duration::from_secs(30)));
+    let (exists, promoted) = tokio::join!(earlier, server.promote(None, Duration::from_secs(30)));
     running.wait().expect("the signal has terminated the process");
     assert_eq!((exists, file.exists()), (Ok(false), true));
     assert!(promoted.is_err_and(|why| why.says("exited during promotion")));
@@ -85,7 +85,7 @@ async fn crash_during_promotion_reports_the_cause() {
         std::thread::sleep(Duration::from_millis(300));
         std::fs::write(&log, format!("{before}{begins}PANIC:  no room\nLOG:  it ended\n"))
     });
-    let (written, promoted) = tokio::join!(dies, server.promote(Duration::from_secs(30)));
+    let (written, promoted) = tokio::join!(dies, server.promote(None, Duration::from_secs(30)));
     running.wait().expect("the signal has terminated the process");
     written.expect("the thread finishes").expect("written");
     let message = promoted.expect_err("the server exited").to_string();

@@ -24,10 +24,10 @@ async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     std::fs::write(file(&wal, 5), own).expect("write");
     let ready = wal.join("archive_status/00000005.history.ready");
     std::fs::write(&ready, "").expect("write");
-    let outcome = server.archive_histories_up_to(5, &by(&command)).await;
+    let outcome = server.archive_histories_up_to(5, &by(&command), None, None).await;
     assert_eq!(outcome, Ok(HistoryArchiving::NotYet), "the leader's history is archived first");
     std::fs::remove_file(&ready).expect("remove");
-    let outcome = server.archive_histories_up_to(5, &by(&command)).await;
+    let outcome = server.archive_histories_up_to(5, &by(&command), None, None).await;
     assert_eq!(outcome, Ok(HistoryArchiving::Whole));
     let archived = |number| {
         timeline_history::parse(&std::fs::read_to_string(file(&archive, number)).expect("archived"))
@@ -36,15 +36,15 @@ async fn skipped_ids_get_history_in_archive_and_placeholder_in_pg_wal() {
     assert_eq!(archived(4), timeline_history::parse(own));
     assert_eq!(archived(2), timeline_history::parse("1\t0/3000000\tled\n"));
     assert!(is_placeholder(&std::fs::read_to_string(file(&wal, 4)).expect("there")));
-    let outcome = server.archive_histories_up_to(5, &by("false")).await;
+    let outcome = server.archive_histories_up_to(5, &by("false"), None, None).await;
     assert_eq!(outcome, Ok(HistoryArchiving::Whole), "an archived file is not offered again");
     for number in [3, 4] {
         let done = server.wal().status_dir().join(format!("{}.done", name(number)));
         std::fs::write(done, "").expect("write");
     }
-    let outcome = server.archive_histories_up_to(5, &by("false")).await;
+    let outcome = server.archive_histories_up_to(5, &by("false"), None, None).await;
     assert!(matches!(outcome, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]));
-    let outcome = server.archive_histories_up_to(5, &Archiving::Library).await;
+    let outcome = server.archive_histories_up_to(5, &Archiving::Library, None, None).await;
     assert!(
         matches!(outcome, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]),
         "no server is running"
@@ -72,7 +72,10 @@ async fn next_leader_archives_histories_that_predecessor_missed() {
     }
     std::fs::write(file(&archive, 5), histories[1]).expect("write");
     let command = format!("test ! -f {0}/%f && cp %p {0}/%f", archive.display());
-    assert_eq!(server.archive_histories_up_to(6, &by(&command)).await, Ok(HistoryArchiving::Whole));
+    assert_eq!(
+        server.archive_histories_up_to(6, &by(&command), None, None).await,
+        Ok(HistoryArchiving::Whole)
+    );
     let text = |dir: &Path, number| std::fs::read_to_string(file(dir, number)).ok();
     let archived = [2, 3, 4].map(|number| text(&archive, number));
     assert_eq!(
@@ -82,7 +85,7 @@ async fn next_leader_archives_histories_that_predecessor_missed() {
     );
     let placeholder = Some(PLACEHOLDER_HISTORY.to_owned());
     assert_eq!([text(&wal, 3), text(&wal, 4)], [placeholder.clone(), placeholder]);
-    let again = server.archive_histories_up_to(6, &by(&command)).await;
+    let again = server.archive_histories_up_to(6, &by(&command), None, None).await;
     assert_eq!(
         again,
         Ok(HistoryArchiving::Whole),
@@ -99,11 +102,11 @@ async fn history_created_without_archiving_is_archived_later() {
     let (own, archived) = (file(&server.wal().wal_dir(), 2), dir.path().join("00000002.history"));
     std::fs::write(own, "1\t0/3\ta\n").expect("write");
     let command = format!("test ! -f {0}/%f && cp %p {0}/%f", dir.path().display());
-    let refused = server.archive_histories_up_to(2, &by("false")).await;
+    let refused = server.archive_histories_up_to(2, &by("false"), None, None).await;
     assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [2]));
     for _ in 0..2 {
         assert_eq!(
-            server.archive_histories_up_to(2, &by(&command)).await,
+            server.archive_histories_up_to(2, &by(&command), None, None).await,
             Ok(HistoryArchiving::Whole)
         );
     }
@@ -121,7 +124,7 @@ async fn archive_request_of_dead_daemon_is_withdrawn() {
     for (content, outcome) in [("", HistoryArchiving::NotYet), ("surus\n", HistoryArchiving::Whole)]
     {
         std::fs::write(&waits, content).expect("write");
-        assert_eq!(server.archive_histories_up_to(2, &by("true")).await, Ok(outcome));
+        assert_eq!(server.archive_histories_up_to(2, &by("true"), None, None).await, Ok(outcome));
     }
     assert!(!waits.exists());
 }
@@ -133,7 +136,7 @@ async fn skipped_ids_are_archived_only_after_leaders_history() {
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal().wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
     let command = format!("test %f != 00000004.history && cp %p {}/%f", dir.path().display());
-    let refused = server.archive_histories_up_to(4, &by(&command)).await;
+    let refused = server.archive_histories_up_to(4, &by(&command), None, None).await;
     assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [4, 3]));
     assert!(!file(dir.path(), 2).exists() && !file(dir.path(), 3).exists());
 }
@@ -145,11 +148,11 @@ async fn missing_history_of_leader_is_detected() {
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal().wal_dir(), 3), "1\t0/3\ta\n").expect("write");
     assert_eq!(
-        server.archive_histories_up_to(4, &Archiving::Off).await,
+        server.archive_histories_up_to(4, &Archiving::Off, None, None).await,
         Ok(HistoryArchiving::Lost)
     );
     assert_eq!(
-        server.archive_histories_up_to(3, &Archiving::Off).await,
+        server.archive_histories_up_to(3, &Archiving::Off, None, None).await,
         Ok(HistoryArchiving::Whole)
     );
 }
@@ -162,7 +165,7 @@ async fn missing_histories_are_written_to_pg_wal() {
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal().wal_dir(), 4), "1\t0/3\ta\n2\t0/5\tb\n").expect("write");
     assert_eq!(
-        server.archive_histories_up_to(4, &Archiving::Off).await,
+        server.archive_histories_up_to(4, &Archiving::Off, None, None).await,
         Ok(HistoryArchiving::Whole)
     );
     assert_eq!(server.wal().history_text(2).expect("read").as_deref(), Some("1\t0/3\ta\n"));
@@ -178,7 +181,8 @@ async fn writing_many_histories_does_not_block_other_changes() {
     std::fs::write(wal.join("00000028.history"), "39\t0/3\ta\n").expect("write");
     let path = last.clone();
     let other = server.held.changing(move || path.exists());
-    let (filled, waited) = tokio::join!(server.archive_histories_up_to(40, &off), other);
+    let (filled, waited) =
+        tokio::join!(server.archive_histories_up_to(40, &off, None, None), other);
     assert_eq!((filled, waited), (Ok(HistoryArchiving::Whole), Ok(false)));
     assert!(last.exists());
 }
@@ -189,7 +193,7 @@ async fn histories_are_written_under_the_data_lock() {
     let server = Server::example(dir.path());
     let (wal, own, off) = (server.wal().wal_dir(), "1\t0/3\ta\n2\t0/5\tb\n", Archiving::Off);
     std::fs::write(file(&wal, 4), own).expect("write");
-    let fills = server.archive_histories_up_to(4, &off);
+    let fills = server.archive_histories_up_to(4, &off, None, None);
     assert_eq!(
         appears_before_lock_release(&server, &file(&wal, 3), fills).await,
         (false, Ok(HistoryArchiving::Whole))
@@ -220,12 +224,15 @@ async fn history_has_ready_file_only_while_command_runs() {
     let (server, own) = (Server::example(dir.path()), "1\t0/3\ta\n");
     std::fs::write(file(&server.wal().wal_dir(), 3), own).expect("write");
     std::fs::write(server.wal().status_dir().join("00000003.history.done"), "").expect("write");
-    let refused = server.archive_histories_up_to(3, &by("false")).await;
+    let refused = server.archive_histories_up_to(3, &by("false"), None, None).await;
     assert!(matches!(refused, Ok(HistoryArchiving::Lacks(numbers, _)) if numbers == [2]));
     assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
     let archive = dir.path().display();
     let command = by(&format!("test -f pg_wal/archive_status/%f.ready && cp %p {archive}/%f"));
-    assert_eq!(server.archive_histories_up_to(3, &command).await, Ok(HistoryArchiving::Whole));
+    assert_eq!(
+        server.archive_histories_up_to(3, &command, None, None).await,
+        Ok(HistoryArchiving::Whole)
+    );
     assert_eq!(std::fs::read_to_string(file(dir.path(), 2)).expect("archived"), own);
     assert_eq!(server.wal().waiting_for_archive(), Ok(Vec::new()));
 }
@@ -239,7 +246,7 @@ async fn foreign_history_under_skipped_id_is_not_replaced() {
     std::fs::write(file(dir.path(), 2), foreign).expect("write");
     let archive = dir.path().display();
     let (archiving, restore) = (by(&format!("cp %p {archive}/%f")), format!("cp {archive}/%f %p"));
-    let outcome = server.archive_missing_histories(4, &archiving, Some(&restore), None).await;
+    let outcome = server.archive_histories_up_to(4, &archiving, Some(&restore), None).await;
     assert_eq!(outcome, Ok(HistoryArchiving::Whole));
     let text = |number| std::fs::read_to_string(file(dir.path(), number)).expect("archived");
     assert_eq!([2, 3, 4].map(text), [foreign, own, own]);
@@ -251,7 +258,10 @@ async fn completion_is_recorded_for_one_timeline() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     std::fs::write(file(&server.wal().wal_dir(), 3), "1\t0/3\ta\n").expect("write");
-    assert_eq!(server.archive_histories_up_to(3, &by("true")).await, Ok(HistoryArchiving::Whole));
+    assert_eq!(
+        server.archive_histories_up_to(3, &by("true"), None, None).await,
+        Ok(HistoryArchiving::Whole)
+    );
     assert_eq!(server.has_archived_all_histories(3).await, Ok(false));
     server.mark_all_histories_archived(3).await.expect("marked");
     assert_eq!(server.has_archived_all_histories(3).await, Ok(true));

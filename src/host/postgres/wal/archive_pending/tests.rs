@@ -6,11 +6,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Tries to archive all preserved files, regardless of how many fail.
 async fn offer(server: &Server, command: &str) -> ArchiveOutcome {
-    server.archive_preserved(&by(command), MINUTE, &mut String::new()).await.expect("offered")
-}
-
-fn by(command: &str) -> Archiving {
-    Archiving::Command(command.to_owned())
+    server.archive_preserved(Some(command), MINUTE, &mut String::new()).await.expect("offered")
 }
 
 fn segment(server: &Server, number: u32) -> String {
@@ -47,7 +43,10 @@ async fn rejected_wal_is_preserved_and_archived_later() {
     let failing_command = format!("case %f in *1) cp %p {to}/%f;; *) false;; esac");
     let waiting = server.wal().waiting_for_archive().expect("read");
     assert_eq!(waiting, names);
-    let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await.expect("handed");
+    let outcome = server
+        .archive_waiting(&failing_command, waiting, MINUTE, &Preservation::of(Originals::Stay))
+        .await
+        .expect("handed");
     assert_eq!((&outcome.archived[..], &outcome.left[..]), (&names[..1], &names[1..]));
     assert_eq!(server.wal().waiting_for_archive().expect("read"), names[1..]);
     let preserved_dir =
@@ -68,7 +67,14 @@ async fn hung_archive_command_is_tried_only_once() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let (names, started) = (vec![segment(&server, 1), segment(&server, 2)], Instant::now());
-    let outcome = server.archive_waiting("exec sleep 60", names.clone(), MINUTE / 4).await;
+    let outcome = server
+        .archive_waiting(
+            "exec sleep 60",
+            names.clone(),
+            MINUTE / 4,
+            &Preservation::of(Originals::Stay),
+        )
+        .await;
     assert_eq!(outcome.expect("handed").left, names);
     assert!(started.elapsed() < MINUTE / 6, "took {:?}", started.elapsed());
 }
@@ -98,7 +104,10 @@ async fn backlog_that_exceeds_timeout_is_given_up_early() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=900).map(|number| segment(&server, number)).collect();
-    let outcome = server.archive_waiting("sleep 1", names, MINUTE * 10).await.expect("handed");
+    let outcome = server
+        .archive_waiting("sleep 1", names, MINUTE * 10, &Preservation::of(Originals::Stay))
+        .await
+        .expect("handed");
     assert!((1..=4).contains(&outcome.archived.len()), "{:?}", outcome.archived);
     assert_eq!((outcome.archived.len() + outcome.left.len(), outcome.problem.as_str()), (900, ""));
 }
@@ -125,9 +134,9 @@ async fn next_attempt_resumes_where_time_ran_out() {
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=3).map(|number| segment(&server, number)).collect();
     server.preserve_unarchived(&names, Originals::Stay).await.expect("kept");
-    let (command, mut last) = (by("case %f in *3) true;; *) false;; esac"), String::new());
+    let (command, mut last) = ("case %f in *3) true;; *) false;; esac", String::new());
     for (archived, refused) in [(0, 0), (0, 1), (1, 0)] {
-        let offered = server.archive_preserved(&command, Duration::ZERO, &mut last).await;
+        let offered = server.archive_preserved(Some(command), Duration::ZERO, &mut last).await;
         let offered = offered.expect("offered");
         assert_eq!((offered.archived.len(), &last), (archived, &names[refused]));
     }
@@ -185,7 +194,7 @@ async fn status_file_is_removed_before_preserved_file() {
     let in_the_way = preserved_dir.join(format!("archive_status/{}.ready", names[0]));
     fs::create_dir_all(in_the_way).expect("mkdir");
     let offered =
-        server.archive_preserved(&by("true"), COMMAND_TIMEOUT_MAX, &mut String::new()).await;
+        server.archive_preserved(Some("true"), COMMAND_TIMEOUT_MAX, &mut String::new()).await;
     assert!(offered.is_err() && preserved_dir.join(&names[0]).exists());
 }
 
@@ -274,7 +283,9 @@ async fn archiving_stops_after_two_consecutive_failures() {
     let attempt_log = dir.path().join("asked");
     let failing_command = format!("echo %f >> {}; false", attempt_log.display());
     let waiting = server.wal().waiting_for_archive().expect("read");
-    let outcome = server.archive_waiting(&failing_command, waiting, MINUTE).await;
+    let outcome = server
+        .archive_waiting(&failing_command, waiting, MINUTE, &Preservation::of(Originals::Stay))
+        .await;
     assert_eq!(outcome.expect("offered").left, names);
     assert_eq!(fs::read_to_string(attempt_log).expect("asked").lines().count(), 2);
 }
@@ -297,7 +308,10 @@ async fn isolated_failures_do_not_stop_archiving() {
     let server = Server::example(dir.path());
     let names: Vec<String> = (1..=5).map(|number| segment(&server, number)).collect();
     let command = "case %f in *[135]) echo no %f >&2; false;; esac";
-    let outcome = server.archive_waiting(command, names.clone(), MINUTE).await.expect("handed");
+    let outcome = server
+        .archive_waiting(command, names.clone(), MINUTE, &Preservation::of(Originals::Stay))
+        .await
+        .expect("handed");
     assert_eq!(outcome.archived, [names[1].clone(), names[3].clone()]);
     assert_eq!(outcome.left, [names[0].clone(), names[2].clone(), names[4].clone()]);
     assert!(outcome.problem.contains(&names[0]), "{}", outcome.problem);

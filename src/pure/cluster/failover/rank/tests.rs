@@ -35,7 +35,7 @@ fn rebuilding_member_is_ineligible() {
     for (phase, leads) in [(Phase::Following, true), (Phase::Rebuilding, false)] {
         let known = Facts { phase, ..facts(3, 2_000_000) };
         let candidate = Candidate { id: 1, member: &Member::default(), fresh: Some(&known) };
-        assert_eq!(rank(&election(&cluster, &dynamic), &[candidate]).0.is_some(), leads);
+        assert_eq!(rank(&election(&cluster, &dynamic), &[candidate], None).0.is_some(), leads);
     }
 }
 
@@ -55,7 +55,7 @@ fn losing_verdict_uses_patroni_wording() {
             Candidate { id: 1, member: &first, fresh: Some(&a) },
             Candidate { id: 2, member: &second, fresh: Some(&b) },
         ];
-        let (winner, verdicts) = rank(&election(&cluster, &dynamic), &candidates);
+        let (winner, verdicts) = rank(&election(&cluster, &dynamic), &candidates, None);
         let loser = if winner == Some(1) { 1 } else { 0 };
         verdicts[loser].rule.clone()
     };
@@ -79,7 +79,7 @@ fn more_ready_logical_slots_break_position_tie() {
         let b = Facts { logical_slots_ready: slots, ..facts(3, position) };
         let member = Member::default();
         let one = |id, fresh| Candidate { id, member: &member, fresh: Some(fresh) };
-        rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)]).0
+        rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)], None).0
     };
     assert_eq!(winner(2_000_000, 1), Some(2));
     assert_eq!(winner(2_000_000, 0), Some(1), "priority decides");
@@ -97,7 +97,7 @@ fn gap_outweighs_priority_only_if_slot_is_in_use() {
         b.slot_gaps.push(gap);
         let member = Member::default();
         let one = |id, fresh| Candidate { id, member: &member, fresh: Some(fresh) };
-        rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)]).0 == Some(2)
+        rank(&election(&cluster, &dynamic), &[one(1, &a), one(2, &b)], None).0 == Some(2)
     };
     assert!(!wins_with_gap(SlotClient::Disconnected, 2_000_000, 9));
     assert!(wins_with_gap(SlotClient::Connected, 2_000_001, 1), "slots never outweigh a commit");
@@ -116,7 +116,7 @@ fn failed_promotion_ranks_last_until_new_timeline_starts() {
         let one =
             |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
         let election = Election { wanted, ..election(&cluster, &dynamic) };
-        rank(&election, &[one(0), one(1)]).0
+        rank(&election, &[one(0), one(1)], None).0
     };
     assert_eq!(winner([0, 0], None), Some(0), "the name decides");
     assert_eq!(winner([4, 0], None), Some(1));
@@ -133,7 +133,7 @@ fn winners_verdict_names_what_decided_a_tie() {
         let known = [first, facts(3, 2_000_000)];
         let one =
             |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
-        rank(&election(&cluster, &dynamic), &[one(0), one(1)]).1.remove(0).rule
+        rank(&election(&cluster, &dynamic), &[one(0), one(1)], None).1.remove(0).rule
     };
     assert_eq!(rule(facts(3, 2_000_000)), "ties with b at 0/1E8480 and is chosen by name");
     let ready = Facts { logical_slots_ready: 1, ..facts(3, 2_000_000) };
@@ -149,7 +149,7 @@ fn verdict_mentions_failed_promotion() {
         let known = [Facts { failed_timeline, ..facts(3, 2_000_000) }, facts(3, 1_999_999)];
         let one =
             |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
-        let (_, verdicts) = rank(&election(&cluster, &dynamic), &[one(0), one(1)]);
+        let (_, verdicts) = rank(&election(&cluster, &dynamic), &[one(0), one(1)], None);
         verdicts.into_iter().map(|verdict| verdict.rule).collect::<Vec<_>>()
     };
     let behind = "Wal position of a is ahead of my wal position";
@@ -183,7 +183,7 @@ fn leader_and_arbiter_break_ties_alike() {
             |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
         let (all, election) = ([one(0), one(1)], election(&cluster, &dynamic));
         let by_leader = furthest(&election, &all, all.iter()).map(str::to_owned);
-        let (by_arbiter, _) = rank(&election, &all);
+        let (by_arbiter, _) = rank(&election, &all, None);
         let by_arbiter = by_arbiter.map(|id| members[id as usize].name.clone());
         assert_eq!(by_leader, by_arbiter);
         by_leader.expect("both members are eligible")
@@ -210,7 +210,7 @@ fn sync_member_with_replaced_data_is_ineligible() {
         let known = Facts { copy, ..facts(3, 2_000_000) };
         let member = Member { name: name.to_owned(), ..Member::default() };
         let candidate = Candidate { id: 1, member: &member, fresh: Some(&known) };
-        rank(&election(&cluster, &dynamic), &[candidate]).0.is_some()
+        rank(&election(&cluster, &dynamic), &[candidate], None).0.is_some()
     };
     assert!(leads("a", 3) && leads("b", 7));
     assert!(!leads("a", 4) && !leads("b", 3) && !leads("b", 0) && !leads("c", 7));
@@ -234,7 +234,7 @@ fn previous_sync_set_applies_after_unused_grant() {
             Candidate { id: 1, member: &a, fresh: Some(&a_is) },
             Candidate { id: 2, member: &b, fresh: b_is.as_ref() },
         ];
-        rank(&election(&cluster, &dynamic), &candidates).0
+        rank(&election(&cluster, &dynamic), &candidates, None).0
     };
     let copy = |copy, timeline| Some(Facts { copy, ..facts(timeline, 500_000) });
     assert_eq!(winner(copy(7, 3)), Some(1), "b reports that it never led");
@@ -251,10 +251,10 @@ fn ranking_uses_switch_point_reported_by_last_leader() {
     let (old, member) = (facts(3, 2_000_000), Member::default());
     let candidate = || Candidate { id: 1, member: &member, fresh: Some(&old) };
     let election = election(&cluster, &dynamic);
-    assert_eq!(rank(&election, &[candidate()]).0, Some(1));
+    assert_eq!(rank(&election, &[candidate()], None).0, Some(1));
     let election = Election { timelines: &timelines, ..election };
     assert_eq!(
-        rank(&election, &[candidate()]).0,
+        rank(&election, &[candidate()], None).0,
         None,
         "WAL beyond the switch point is not progress"
     );
@@ -279,7 +279,7 @@ fn scheduled_request_does_not_waive_lag_limit() {
         let wanted = cluster.active_request().and_then(|f| f.candidate.as_deref());
         let election = Election { wanted, ..election(cluster, &dynamic) };
         let far = Candidate { id: 1, member: &b, fresh: Some(&far) };
-        rank(&election, &[far, Candidate { id: 2, member: &c, fresh: Some(&near) }])
+        rank(&election, &[far, Candidate { id: 2, member: &c, fresh: Some(&near) }], None)
     };
     let (winner, verdicts) = decide(&cluster);
     assert_eq!(winner, Some(2), "{verdicts:?}");
@@ -303,17 +303,17 @@ fn wal_beyond_switch_point_is_not_counted() {
     let dynamic = Dynamic::from_value(None);
     let (old, member) = (facts(2, 1_900_000), Member::default());
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
-    let (winner, verdicts) = rank(&election(&cluster, &dynamic), &[candidate]);
+    let (winner, verdicts) = rank(&election(&cluster, &dynamic), &[candidate], None);
     assert_eq!(winner, None, "{verdicts:?}");
     assert!(verdicts[0].inputs.contains("lag_bytes=1500000"), "{verdicts:?}");
     // Timeline 3 was reserved for a leader that failed, so 4 branches directly off 2.
     let mut skipped = ClusterState::default();
     skipped.timelines.record(4, &[Switch { timeline: 2, at: Lsn(500_000) }]);
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
-    assert_eq!(rank(&election(&skipped, &dynamic), &[candidate]).0, None);
+    assert_eq!(rank(&election(&skipped, &dynamic), &[candidate], None).0, None);
     let unknown = ClusterState::default();
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
-    assert_eq!(rank(&election(&unknown, &dynamic), &[candidate]).0, Some(1));
+    assert_eq!(rank(&election(&unknown, &dynamic), &[candidate], None).0, Some(1));
 }
 
 /// n0 led in dc1. n1 is in dc1, and n2 and n3 are in dc2 and have higher priorities.
@@ -343,7 +343,7 @@ fn last_leaders_site_outranks_priority_but_not_data() {
         let all: Vec<_> = all
             .map(|((id, member), it)| Candidate { id: *id, member, fresh: it.as_ref() })
             .collect();
-        rank(&Election { leader_runs, ..election(&cluster, &dynamic) }, &all)
+        rank(&Election { leader_runs, ..election(&cluster, &dynamic) }, &all, None)
     };
     let (winner, verdicts) = ranked(Some(2_000_000), 0, false);
     assert_eq!(winner, Some(1));
@@ -369,7 +369,7 @@ fn member_that_can_serve_first_wins_tie() {
         let known = [first, standby(&|_| {})];
         let one =
             |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
-        rank(&election(&cluster, &dynamic), &[one(0), one(1)])
+        rank(&election(&cluster, &dynamic), &[one(0), one(1)], None)
     };
     let behind = || standby(&|sql| sql.replay_lsn = Lsn(1_000));
     let (winner, verdicts) = ranked(behind());
@@ -443,7 +443,7 @@ fn members_that_failed_on_one_timeline_take_turns() {
         let known = [failed("a"), failed("b")];
         let one =
             |at: usize| Candidate { id: at as u64, member: &members[at], fresh: Some(&known[at]) };
-        rank(&election(&cluster, &dynamic), &[one(0), one(1)]).0
+        rank(&election(&cluster, &dynamic), &[one(0), one(1)], None).0
     };
     assert_eq!((winner(["a", "b"]), winner(["b", "a"])), (Some(0), Some(1)));
 }

@@ -19,6 +19,17 @@ fn every_value_records_its_line() {
 }
 
 #[test]
+fn utf16_without_byte_order_mark_is_named() {
+    for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+        let bytes: Vec<u8> = "scope: s\nname: n\n".encode_utf16().flat_map(unit).collect();
+        let text = crate::input::decode_lossy(&bytes);
+        let faults = crate::config::load("f".as_ref(), &text, &Default::default());
+        let faults = format!("{:?}", faults.expect_err("the file is refused"));
+        assert!(faults.contains("as in UTF-16 text"), "{faults}");
+    }
+}
+
+#[test]
 fn scalars_follow_yaml_1_1() {
     let (node, _) = read("a: on\nb: 'on'\nc: 0755\nd: 1.5\ne: ~\nf: 10.0.0.1:5432\n1: x\n");
     let expected = json!({"a": true, "b": "on", "c": "0755", "d": 1.5, "e": null,

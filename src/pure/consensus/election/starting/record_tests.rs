@@ -53,7 +53,7 @@ fn compacted(mut case: Case) -> Case {
 }
 
 fn expiry(position: u64) -> Command {
-    let reason = Cause::Unreachable.expiry_reason("n2", 6_000);
+    let reason = Cause::Unreachable.expiry_reason("n2", 6_000, "");
     let last = Some(LastLeader { epoch: 4, on: 3, at: Lsn(position), left: None });
     Command::LeaseOver { epoch: 4, reason, last, judged_at: None }
 }

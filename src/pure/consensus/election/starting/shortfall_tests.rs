@@ -41,7 +41,7 @@ fn stopped_at(end: u64) -> Case {
 }
 
 fn expired(case: Case, last: Option<LastLeader>) -> Case {
-    let reason = Cause::Unreachable.expiry_reason("n2", 6_000);
+    let reason = Cause::Unreachable.expiry_reason("n2", 6_000, "");
     ended(case, 2, Command::LeaseOver { epoch: 4, reason, last, judged_at: None })
 }
 

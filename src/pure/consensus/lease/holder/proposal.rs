@@ -66,11 +66,6 @@ impl Holder {
         })
     }
 
-    /// Repeats a lost release of an earlier daemon run, if that is due.
-    pub fn retry_release(&mut self, ctx: &Context) -> Option<Command> {
-        self.repeat_release(ctx, None)
-    }
-
     /// Repeats a lost release, if that is due. Writes would otherwise wait for the expiry of the
     /// lease (P10), which a pause prevents.
     pub(crate) fn repeat_release(

@@ -125,7 +125,7 @@ fn lost_release_is_repeated() {
     assert!(holder.follow(&example.at(1_100), &mut Outbox::default()).is_none());
     assert_eq!(holder.deadline(), None, "the holder no longer relies on the lease");
     let mut restarted = holder.clone();
-    let mut is_due = |now| restarted.retry_release(&example.at(now)).is_some();
+    let mut is_due = |now| restarted.repeat_release(&example.at(now), None).is_some();
     assert!(!is_due(2_000) && !is_due(13_999) && is_due(14_000), "a resumed flow goes first");
     let proposed = holder.track_release(&example.at(1_100), &release);
     let mut repeated =
@@ -140,7 +140,7 @@ fn lost_release_is_repeated() {
         Some(Command::Release { hand_over_to: Some(_), .. })
     ));
     let mut active_holder = guarded_holder(&example, 1_000);
-    let mut is_released = |now| active_holder.retry_release(&example.at(now)).is_some();
+    let mut is_released = |now| active_holder.repeat_release(&example.at(now), None).is_some();
     assert!(!is_released(30_000) && !is_released(54_000), "this holder has not released its lease");
 }
 

@@ -74,7 +74,6 @@ fn target_parameters_keep_user_settings() {
     assert_eq!((signal, target_action(&found)), (Signal::Standby, "pause"));
     let (found, other) = target_parameters(&map(json!({"standby_mode": "off", "work_mem": 1})));
     assert_eq!((other, found.len()), (Signal::Recovery, 0));
-    assert_eq!((signal.file_name(), other.file_name()), ("standby.signal", "recovery.signal"));
 }
 
 /// Spec: B-17, B-18, B-21.

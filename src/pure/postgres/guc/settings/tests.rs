@@ -152,7 +152,6 @@ fn conf_text_starts_with_include_and_ends_with_recovery() {
         has_recovery_section(&text)
             && !has_recovery_section(&conf_text("x", &parameters, &Parameters::new()))
     );
-    assert_eq!(with_default("port = 1\n", "port", "5"), "port = '5'\nport = 1\n");
 }
 
 proptest! {
