@@ -25,7 +25,7 @@ pub mod problem;
 pub mod random;
 pub mod replay;
 pub mod shared;
-mod stored;
+pub mod stored;
 pub mod stuck_pods;
 pub mod suspension;
 pub mod view;

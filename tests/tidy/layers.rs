@@ -86,7 +86,8 @@ const PURE: Rows = &[
     ("doctor", "postgres cluster config view patroni why watchdog"),
     ("doctor/restored_config", "adoption"),
     ("replay", "flow machine config/redact stored"),
-    ("web_view", "chart machine flow cluster config view patroni why dump doctor replay"),
+    ("stored/report", "cluster"),
+    ("web_view", "chart machine flow cluster config view patroni why dump doctor replay stored"),
 ];
 
 /// From the bottom up. An import from a higher layer is limited to one file.

@@ -148,7 +148,7 @@ pub struct Facts {
     /// The slowest durable Raft log write since the daemon started, in µs, or 0 if unknown.
     #[serde(default)]
     pub log_write_us_max: u64,
-    /// How long the node had been in `node_state` when it sent this report. 0 for an older version.
+    /// How long the node had been in `node_state` when it sent this report.
     #[serde(default)]
     pub phase_ms: Millis,
     /// Notices for the member list: what the node dropped, what a pause prevents, and an outage.
@@ -250,7 +250,7 @@ impl Facts {
         self.has_outage(Component::Storage) || self.has_outage(Component::Server)
     }
 
-    /// Returns true if the member, of any version, reports an outage of this component.
+    /// Returns true if the member reports an outage of this component.
     pub(crate) fn has_outage(&self, component: Component) -> bool {
         self.outages.iter().any(|it| it.symptom.component() == component)
             || match component {

@@ -23,8 +23,6 @@ const MINUTES_TO_FULL_MIN: u64 = 60;
 /// Marks the entry of [`Facts::remarks`] that reports a full disk. Members of other versions
 /// recognize the entry by this tag, so it must not change.
 const FULL_TAG: &str = "disk full: ";
-/// Starts the notice of an exit. Version 0.5.0 sends and reads the reason only in this form.
-const EXIT_TAG: &str = "the daemon exits because it ";
 
 const REMEDY: &str = "enlarge the file system (`df -h DIRECTORY` names it) or free space on it, but \
                       never by deleting files in pg_wal";
@@ -73,7 +71,7 @@ pub fn full_notice(config: &Config, disks: &[Disk]) -> Option<String> {
 
 /// Returns the finding for an unresponsive member whose last report named a full disk.
 pub(super) fn last_reported(facts: &Facts) -> Option<Finding> {
-    if let Some(reason) = exit_reason(facts) {
+    if let Some(reason) = &facts.exit_reason {
         let remedy = "free or repair the disk of raft.data_dir (`df -h`, and `df -i` for inodes); \
                       then start the member's daemon";
         return Some(critical(
@@ -103,13 +101,8 @@ pub(super) fn of_witnesses(snapshot: &Snapshot) -> Vec<Finding> {
 
 /// Adds to the last report of a daemon that it exits because it could not use its Raft disk.
 pub fn report_exit(facts: &mut Facts, reason: String) {
-    facts.remarks.push(format!("{EXIT_TAG}{reason}"));
+    facts.remarks.push(format!("the daemon exits because it {reason}"));
     facts.exit_reason = Some(reason);
-}
-
-fn exit_reason(facts: &Facts) -> Option<&str> {
-    let from_notice = || facts.remarks.iter().find_map(|remark| remark.strip_prefix(EXIT_TAG));
-    facts.exit_reason.as_deref().or_else(from_notice)
 }
 
 pub(super) fn findings(config: &Config, disks: &[Disk]) -> Vec<Finding> {
@@ -171,17 +164,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_reason_is_read_from_report_of_either_version() {
+    fn exit_reason_is_sent_and_expires() {
         let mut facts = Facts::default();
         report_exit(&mut facts, "could not write".into());
         let mut sent = json!(facts);
         assert_eq!((&sent["exit_reason"], &sent["tags"]), (&json!("could not write"), &json!({})));
-        assert_eq!(serde_json::from_value::<Facts>(sent.clone()).expect("readable"), facts);
         assert_eq!(facts.expired(), Facts::default());
-        sent.as_object_mut().expect("an object").shift_remove("exit_reason");
         sent["of_a_later_version"] = json!([1]);
-        let older: Facts = serde_json::from_value(sent).expect("readable");
-        assert_eq!(exit_reason(&older), Some("could not write"));
+        assert_eq!(serde_json::from_value::<Facts>(sent).expect("readable"), facts);
     }
 
     #[test]

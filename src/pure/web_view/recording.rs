@@ -18,6 +18,7 @@ use crate::flow::any::NODE;
 use crate::patroni::snapshot::Snapshot;
 use crate::problem::{Problem, ResultExt, problem};
 use crate::replay::history::History;
+use crate::stored::report::upgrade_report;
 use crate::view::{LocalView, View};
 use crate::why::diagnosis::with_waits;
 use crate::why::milestones::guard_actions;
@@ -228,6 +229,7 @@ impl Dump {
             view.raft = Deserialize::deserialize(&dump["raft"]).context(invalid("raft"))?;
             view.lease = Deserialize::deserialize(&dump["lease"]).context(invalid("lease"))?;
             view.facts = Deserialize::deserialize(&dump["facts"]).context(invalid("facts"))?;
+            view.facts.values_mut().for_each(|report| upgrade_report(&mut report.facts));
             view.joining = dump["joining"].as_str().map(str::to_owned);
             view.own_id = view.raft.id;
         }

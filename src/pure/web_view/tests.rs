@@ -1,6 +1,9 @@
 use serde_json::{Value, json};
 
 use super::{Recording, charts};
+use crate::cluster::facts::Facts;
+use crate::cluster::state::Member;
+use crate::view::View;
 
 /// Returns a history file of the node `n1`, in which all transitions have the same time.
 fn run(transitions: &[(&str, Option<&str>, &str)]) -> String {
@@ -102,4 +105,25 @@ fn description_lists_kind_and_transitions_of_each_state() {
     let transitions = state["transitions"].as_array().expect("a list");
     let times_out = |it: &Value| it["trigger"] == "after guard_timeout" && it["target"] == "failed";
     assert!(transitions.iter().any(times_out), "{state}");
+}
+
+#[test]
+fn outage_in_dump_of_version_0_6_keeps_its_description() {
+    let notice = "clients cannot work: logins do not complete".into();
+    let (name, remarks) = ("n1".into(), vec![notice]);
+    let facts = Facts {
+        raft_id: 1,
+        name,
+        has_postgres: true,
+        postmaster_hangs: true,
+        remarks,
+        ..Facts::default()
+    };
+    let mut view = View::default();
+    view.raft.id = 1;
+    view.cluster.members.insert(1, Member { name: "n1".into(), ..Member::default() });
+    let dump = json!({"node": "n1", "schema": 1, "cluster": view.cluster, "raft": view.raft,
+        "lease": view.lease, "machines": [], "facts": {"1": {"facts": facts, "heard_at": 0}}});
+    let findings = data(&dump.to_string())["findings"].to_string();
+    assert!(findings.contains("logins do not complete"), "{findings}");
 }

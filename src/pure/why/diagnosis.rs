@@ -210,7 +210,7 @@ fn failed_query(_: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
         // A server that shuts down ends Surus's session.
         _ => return None,
     };
-    let remedy = health::advice(failure.denied, report::sqlstate(facts));
+    let remedy = health::advice(failure.denied, facts.sqlstate.as_deref());
     let found = Diagnosis::fault(Cause::NoAnswer, "Surus could not query PostgreSQL", remedy);
     Some(found.with_error(&failure.text).rated(severity))
 }
@@ -240,12 +240,7 @@ fn outage(_: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
                       check the storage (`dmesg`)";
         return Some(Diagnosis::fault(Cause::DiskHangs, text, remedy).rated(Critical));
     }
-    // Version 0.5.0 reports a failing login in `sql_failure`.
-    let text = match (reported(Component::Server), &facts.sql_failure) {
-        (Some(text), _) => text,
-        (None, Some(failure)) => format!("new clients get no session: {}", failure.text),
-        (None, None) => Symptom::PostmasterHangs.text().into(),
-    };
+    let text = reported(Component::Server).unwrap_or(Symptom::PostmasterHangs.text().into());
     let remedy = "fix the error, or find out what PostgreSQL is waiting for; a primary is replaced \
                   if another member can take over, unless its predecessor has just had the same \
                   fault";
@@ -296,7 +291,7 @@ fn leader_down(snapshot: &Snapshot, facts: &Facts) -> Diagnosis {
 fn not_running(snapshot: &Snapshot, facts: &Facts) -> Diagnosis {
     let state = if facts.state == PgState::Running { "unknown" } else { facts.state.text() };
     let mut text = format!("PostgreSQL is out of service (state: {state})");
-    // An earlier version reports its error only in the status message.
+    // Without a reported failure, the status message is the only explanation.
     if facts.failure.is_none() && !facts.sentence.is_empty() {
         text += &format!(": {}", facts.sentence);
     }

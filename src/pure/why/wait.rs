@@ -148,8 +148,8 @@ pub(super) fn in_background(snapshot: &Snapshot, facts: &Facts) -> Vec<Wait> {
     commands.map(|command| of_command(snapshot, facts, command)).collect()
 }
 
-/// Returns the last output of the PostgreSQL program that is running. An earlier version reports
-/// only the output of a replica method, as a part of the build.
+/// Returns the last output of the PostgreSQL program that is running. The output of pg_basebackup
+/// is reported as a part of the build.
 pub(super) fn tool_output(facts: &Facts) -> Vec<String> {
     if let Some(tool) = facts.commands.iter().find(|it| it.kind == CommandKind::Tool) {
         return tool.last_lines.clone();

@@ -11,6 +11,7 @@ use surus_pure::cluster::state::ClusterState;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::stored::report::upgrade_report;
 
 /// The parts of a dump that the simulator needs.
 #[derive(Clone, Debug)]
@@ -152,7 +153,8 @@ fn is_disconnected(dump: &Value, id: RaftId) -> bool {
 fn report(dumps: &[Value], id: RaftId, ttl_ms: Millis) -> Option<Report> {
     let reports = dumps.iter().filter_map(|dump| {
         let heard = &dump["facts"][id.to_string()];
-        let facts = Facts::deserialize(&heard["facts"]).ok()?;
+        let mut facts = Facts::deserialize(&heard["facts"]).ok()?;
+        upgrade_report(&mut facts);
         let age_ms = dump["now_ms"].as_u64()?.saturating_sub(heard["heard_at"].as_u64()?);
         let is_own = dump["raft"]["id"] == id;
         let is_current = is_own || age_ms <= ttl_ms && !is_disconnected(dump, id);

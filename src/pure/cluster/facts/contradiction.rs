@@ -77,7 +77,7 @@ pub struct Ahead {
     pub primary: ObservedCopy,
     /// The epoch of the primary's lease.
     pub epoch: u64,
-    /// `None` until the primary has examined its WAL, and from version 0.8.0.
+    /// `None` until the primary has examined its WAL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<Stage>,
 }

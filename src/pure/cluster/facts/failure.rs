@@ -17,7 +17,7 @@ pub enum FailureKind {
     BuildStalled,
     /// Surus does not touch the server or its data. The message includes the remedy.
     Blocked,
-    /// An attempt failed, but a later one has made progress. Version 0.8.0 sends no message.
+    /// An attempt failed, but a later one has made progress.
     Superseded,
     /// Any other operation failed, such as a rewind.
     #[serde(other)]

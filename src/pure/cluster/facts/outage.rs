@@ -59,7 +59,6 @@ impl Symptom {
         }
     }
 
-    /// Version 0.6.0 reports a symptom only as this text, so it must not change.
     pub(crate) fn text(self) -> &'static str {
         match self {
             Symptom::DiskFails => "the disk of the data directory does not accept writes",
@@ -84,7 +83,7 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// Returns the line for the log and the member list. Version 0.6.0 matches its beginning.
+    /// Returns the line for the log and the member list.
     pub fn notice(&self) -> String {
         match self.symptom.component() {
             Component::Storage => format!("storage failure: {self}"),

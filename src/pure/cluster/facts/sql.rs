@@ -34,8 +34,8 @@ pub struct SqlFacts {
     pub conf_load_time: String,
     /// On a primary, the timeline being written. On a standby, the newest received or replayed.
     pub timeline: u32,
-    /// The parent of the current timeline and the switch point. `None` if there is no parent, the
-    /// history could not be read, or the server is a standby managed by an older version.
+    /// The parent of the current timeline and the switch point. `None` if there is no parent or
+    /// the history could not be read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left: Option<Switch>,
     /// The timeline on which this data directory accepted writes without holding a lease and has
@@ -63,7 +63,7 @@ pub struct SqlFacts {
     pub replay_timestamp: Option<String>,
     /// True if a standby's replay is paused, by an operator or at a recovery target.
     pub replay_paused: bool,
-    /// Standby: replay is waiting for a query that conflicts with it. False from older versions.
+    /// Standby: replay is waiting for a query that conflicts with it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub replay_conflict: bool,
     /// Standby: `recovery_min_apply_delay` in ms while replay is waiting for it, otherwise 0.
@@ -81,7 +81,7 @@ pub struct SqlFacts {
     pub replication: Vec<Walsender>,
     /// The effective setting as PostgreSQL shows it. May be empty.
     pub synchronous_standby_names: String,
-    /// The effective setting, such as `on` or `remote_apply`. Empty for an older version.
+    /// The effective setting, such as `on` or `remote_apply`. Empty if it is unknown.
     #[serde(default)]
     pub synchronous_commit: String,
     /// True if Surus set `synchronous_standby_names`, false if the operator did.
