@@ -419,7 +419,7 @@ fn cutover_of_0_5_0_has_the_same_rest_bodies_in_every_stage() {
             lines.filter_map(without_labels).collect()
         };
         let before = values(&fs::read_to_string(at.join("metrics.txt")).expect("the file exists"));
-        let now = values(&metrics::text(&node.snapshot()));
+        let now = values(&metrics::text(&node.snapshot(), &[]));
         assert!(before.len() == 4 && before.is_subset(&now), "{name}: {before:?} {now:?}");
     }
 }

@@ -418,7 +418,7 @@ fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
         creation,
         primary_start_timeout_ms: start_budget(&mut context.flows.borrow_mut())
             .remaining_ms(context.dynamic().primary_start_timeout_ms),
-        fast_stop_ms: context.dynamic().fast_stop_ms(true, true),
+        fast_stop_ms: context.dynamic().fast_stop_ms(true),
         drain,
         restart_timeout_ms: is_restart.then(|| seen.restart_timeout_ms.take()).flatten(),
     }

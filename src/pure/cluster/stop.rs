@@ -33,7 +33,7 @@ pub struct StopLimits {
 
 impl StopLimits {
     pub fn of(dynamic: &Dynamic, is_primary: bool) -> StopLimits {
-        let standstill_ms = dynamic.fast_stop_ms(is_primary, false);
+        let standstill_ms = dynamic.fast_stop_ms(is_primary);
         let is_limited = is_primary
             && dynamic.primary_stop_timeout_ms > 0
             && dynamic.synchronous_mode != SynchronousMode::Off;

@@ -16,12 +16,9 @@ use crate::cluster::facts::sql::SqlFacts;
 use crate::postgres::state::{PgState, Role};
 
 /// Returns all metrics in the Prometheus text format.
-pub fn text(snapshot: &Snapshot) -> String {
-    text_with_certificates(snapshot, &[])
-}
-
-/// Like [`text`], with the expiry times of further certificate files, which only the daemon knows.
-pub fn text_with_certificates(snapshot: &Snapshot, files: &[(&'static str, i64)]) -> String {
+///
+/// `files` has the expiry times of the certificate files that only the daemon knows.
+pub fn text(snapshot: &Snapshot, files: &[(&'static str, i64)]) -> String {
     let mut page = Page::new(snapshot);
     identity(&mut page, snapshot);
     positions(&mut page, snapshot);

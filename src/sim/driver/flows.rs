@@ -398,7 +398,7 @@ impl FlowDriver<'_> {
             }),
             restart_timeout_ms: None,
             drain,
-            fast_stop_ms: dynamic.map_or(FAST_STOP_MS_MAX, |d| d.fast_stop_ms(true, true)),
+            fast_stop_ms: dynamic.map_or(FAST_STOP_MS_MAX, |d| d.fast_stop_ms(true)),
         }
     }
 

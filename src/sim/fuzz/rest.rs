@@ -73,7 +73,7 @@ fn read(snapshot: &Snapshot, path: &str, query: &str) {
         python_json::dumps(&status::body(snapshot)),
         python_json::dumps(&cluster::body(snapshot)),
     ));
-    drop(metrics::text(snapshot));
+    drop(metrics::text(snapshot, &[]));
 }
 
 fn change(snapshot: &Snapshot, path: &str, value: &Value) {

@@ -103,7 +103,7 @@ fn paused_member_reports_pause_in_member_key() {
 #[test]
 fn watchdog_status_includes_last_keepalive() {
     let mut node = leader();
-    let closed = metrics::text(&node.snapshot());
+    let closed = metrics::text(&node.snapshot(), &[]);
     assert!(closed.contains("surus_watchdog_open{scope=\"batman\",name=\"pg0\"} 0"), "{closed}");
     node.local.watchdog = WatchdogView {
         mode: "automatic".into(),
@@ -115,7 +115,7 @@ fn watchdog_status_includes_last_keepalive() {
     let shown = json!({"mode": "automatic", "device": "/dev/watchdog", "timeout_s": 15, "open": true,
         "fed_s_ago": 2, "problem": null});
     assert_eq!(status::body(&node.snapshot())["surus"]["watchdog"], shown);
-    let open = metrics::text(&node.snapshot());
+    let open = metrics::text(&node.snapshot(), &[]);
     assert!(open.contains("surus_watchdog_open{scope=\"batman\",name=\"pg0\"} 1"), "{open}");
 }
 

@@ -14,7 +14,7 @@ use surus_pure::postgres::wal::timeline_history::Switch;
 use super::node::{Node, leader, replica};
 
 pub fn metric(node: &Node, name: &str) -> Option<String> {
-    let text = metrics::text(&node.snapshot());
+    let text = metrics::text(&node.snapshot(), &[]);
     let start = format!("{name}{{scope=\"batman\",name=\"pg");
     let line = text.lines().find(|line| line.starts_with(&start))?;
     line.rsplit(' ').next().map(str::to_owned)
@@ -84,7 +84,7 @@ fn each_fact_changes_only_its_metrics() {
         ),
     ];
     let rows = |node: &Node| -> Vec<String> {
-        let text = metrics::text(&node.snapshot());
+        let text = metrics::text(&node.snapshot(), &[]);
         let row = |line: &str| {
             let (name, rest) = line.split_once('{')?;
             Some(format!("{name} {}", rest.rsplit(' ').next()?))
@@ -120,7 +120,7 @@ fn slowest_raft_write_is_reported_in_seconds() {
 fn metrics_report_certificate_expiry() {
     let mut node = leader();
     let expiry_rows = |node: &Node| {
-        let text = metrics::text(&node.snapshot());
+        let text = metrics::text(&node.snapshot(), &[]);
         let rows = text.lines().filter_map(|row| row.strip_prefix("surus_certificate_not_after{"));
         rows.map(str::to_owned).collect::<Vec<_>>()
     };
@@ -258,7 +258,7 @@ fn lost_wal_is_reported_as_event_and_total() {
 
 #[test]
 fn every_series_has_help_and_type_in_patroni_order() {
-    let text = metrics::text(&leader().snapshot());
+    let text = metrics::text(&leader().snapshot(), &[]);
     let names: Vec<&str> = text
         .lines()
         .filter(|line| line.starts_with("patroni_"))

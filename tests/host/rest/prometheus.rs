@@ -49,7 +49,7 @@ fn page() -> String {
         + &storage::foreign_timeline(&node.snapshot(), false);
     let backup = storage::last_backup(&node.snapshot(), Some(1))
         + &surus_pure::patroni::metrics::crashes(&node.snapshot(), 0);
-    metrics::text(&node.snapshot()) + &passwords + &reload + &storage + &backup + &guard
+    metrics::text(&node.snapshot(), &[]) + &passwords + &reload + &storage + &backup + &guard
 }
 
 fn all_metrics() -> Vec<Metric> {

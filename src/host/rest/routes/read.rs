@@ -161,7 +161,7 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
 pub(crate) fn metrics(handle: &Handle) -> Reply {
     let files = handle.files().clone();
     Reply::metrics(snapshot(handle, |snapshot| {
-        metrics::text_with_certificates(snapshot, &files.certificates)
+        metrics::text(snapshot, &files.certificates)
             + &metrics::wrong_passwords(snapshot, lockout::total())
             + &metrics::last_reload(snapshot, files.reload_problems.is_empty())
             + &metrics::storage::text(snapshot, &files.spaces, files.is_archive_failing)

@@ -93,7 +93,7 @@ impl Dynamic {
     /// Returns the longest standstill of a fast shutdown in ms. In the synchronous modes,
     /// `primary_stop_timeout` applies to a primary, because a standby has all its acknowledged
     /// commits. This includes a switchover.
-    pub fn fast_stop_ms(&self, writes: bool, _hands_over: bool) -> u64 {
+    pub fn fast_stop_ms(&self, writes: bool) -> u64 {
         let given = self.primary_stop_timeout_ms;
         let applies = writes && given > 0 && self.synchronous_mode != SynchronousMode::Off;
         if applies { given } else { FAST_STOP_MS_MAX }
@@ -193,15 +193,15 @@ mod tests {
     /// Spec: PR-12.
     #[test]
     fn primary_stop_timeout_applies_only_to_sync_primary() {
-        let limit = |mode: &str, writes, hands_over| {
+        let limit = |mode: &str, writes| {
             let config = json!({"synchronous_mode": mode, "primary_stop_timeout": 120});
-            Dynamic::from_value(Some(&config)).fast_stop_ms(writes, hands_over)
+            Dynamic::from_value(Some(&config)).fast_stop_ms(writes)
         };
-        assert_eq!((limit("on", true, false), limit("quorum", true, true)), (120_000, 120_000));
-        assert_eq!((limit("on", false, false), limit("off", true, false)), (45_000, 45_000));
+        assert_eq!((limit("on", true), limit("quorum", true)), (120_000, 120_000));
+        assert_eq!((limit("on", false), limit("off", true)), (45_000, 45_000));
         let short = Dynamic { primary_stop_timeout_ms: 9, ..Dynamic::default() };
         let short = Dynamic { synchronous_mode: SynchronousMode::On, ..short };
-        assert_eq!((short.fast_stop_ms(true, false), short.fast_stop_ms(true, true)), (9, 9));
-        assert_eq!(Dynamic::default().fast_stop_ms(true, false), 45_000);
+        assert_eq!(short.fast_stop_ms(true), 9);
+        assert_eq!(Dynamic::default().fast_stop_ms(true), 45_000);
     }
 }

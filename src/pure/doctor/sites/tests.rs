@@ -92,7 +92,7 @@ fn sites_are_shown_in_responses() {
     let key = |name| keys::value(&snapshot, name).unwrap_or_default();
     assert!(key("status").contains(r#""current_site":"a""#));
     assert!(key("members/n2").contains(r#""site":"b""#));
-    let page = metrics::text(&snapshot);
+    let page = metrics::text(&snapshot, &[]);
     assert!(page.contains(",site=\"a\"} 0\n") && page.contains(",site=\"c\\\"\"} 1\n"), "{page}");
 }
 
