@@ -13,10 +13,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use sled::{Batch, Tree};
 
-use super::{Identity, Loaded, LogEntry, LogStore, LogWrite, PrivateKey};
+use super::{Loaded, LogEntry, LogStore, LogWrite, PrivateKey};
 use crate::storage::durable::{Database, damaged, record, with_copy};
 use surus_pure::problem::{Problem, problem};
 
@@ -65,13 +64,13 @@ impl SledLog {
 
     /// Writes the node's identity synchronously and durably.
     #[cfg(any(test, feature = "testing"))]
-    pub fn write_identity(&mut self, identity: &Identity) -> io::Result<Duration> {
+    pub fn write_identity(&mut self, identity: &super::Identity) -> io::Result<Duration> {
         self.write(LogWrite { identity: Some(identity.clone()), ..LogWrite::default() })
     }
 
     /// Writes the cluster formation record synchronously and durably.
     #[cfg(any(test, feature = "testing"))]
-    pub fn write_genesis(&mut self, genesis: &Value) -> io::Result<Duration> {
+    pub fn write_genesis(&mut self, genesis: &serde_json::Value) -> io::Result<Duration> {
         self.write(LogWrite { genesis: Some(genesis.clone()), ..LogWrite::default() })
     }
 
@@ -231,6 +230,7 @@ fn invalid(what: Problem) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::storage::raft_log::Identity;
 
     /// The daemon explains how to bring the node back only if the error is classified as damage.
     #[test]
