@@ -87,10 +87,8 @@ fn has_guard(files: Files<'_>, state: &Path, uid: u32) -> bool {
 /// could neither find nor kill it, and after its deadline it stops every PostgreSQL that is started
 /// here. A guard with nothing left to guard is killed instead.
 fn has_root_guard(data_dir: Option<&Path>, state: &Path, files: Files<'_>) -> bool {
-    // Surus 0.1.0 kept the PID file in the subdirectory.
-    let homes = [state.to_owned(), state.join(state_files::SERVER)];
     data_dir.map_or(0, |dir| kill_orphaned_guards(dir, None, None)) == 0
-        && homes.iter().any(|home| has_guard(files, home, 0))
+        && has_guard(files, state, 0)
 }
 
 /// Returns the first reason why the daemon needs root privileges.

@@ -122,7 +122,7 @@ pub(super) fn exe_of(pid: i32) -> io::Result<String> {
     Ok(exe.strip_suffix(DELETED).unwrap_or(&exe).to_owned())
 }
 
-pub(super) fn is_gone(error: &io::Error) -> bool {
+fn is_gone(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH))
 }
 

@@ -9,7 +9,6 @@ mod exit_signal;
 mod freezer;
 mod launch;
 pub(crate) mod lead;
-mod legacy;
 pub mod orphans;
 mod pidfd;
 pub mod process;
@@ -37,8 +36,6 @@ use rustix::process::{Signal, pidfd_send_signal};
 
 use self::exit_signal::ExitSignal;
 use self::launch::{find, resolve, start};
-use self::legacy::LegacyGuard;
-use self::pidfd::Watched;
 use self::shared_page::Memory;
 use super::os::clock;
 use super::os::procfs::start_ticks;
@@ -135,35 +132,6 @@ impl Guard {
     /// guards would be unaware of each other.
     pub fn ensure(data_dir: &Path, home: &Path, binary: Option<&Path>) -> io::Result<Guard> {
         let data_dir = resolve(data_dir)?;
-        let legacy = LegacyGuard::find(home)?.filter(|legacy| legacy.guards(&data_dir));
-        let guard = Guard::find_or_start(data_dir, home, binary)?;
-        if let Some(legacy) = legacy {
-            guard.replace_legacy(&legacy)?;
-        }
-        Ok(guard)
-    }
-
-    /// Returns true if an earlier daemon with the state directory `home` may have left a guard.
-    pub(crate) fn is_recorded(home: &Path) -> io::Result<bool> {
-        Ok(home.join(state_files::GUARD).try_exists()? || LegacyGuard::find(home)?.is_some())
-    }
-
-    /// Takes over the deadline of a guard of Surus 0.1.0, then kills that guard.
-    fn replace_legacy(&self, legacy: &LegacyGuard) -> io::Result<()> {
-        // If this guard is armed already, its grant is the same or newer.
-        if self.armed().is_none() {
-            self.page.epoch.store(legacy.epoch(), SeqCst);
-            self.set_grant(legacy.grant());
-        }
-        self.wait_for_ack()?;
-        let mut process = Watched::new(legacy.pid);
-        legacy.kill()?;
-        wait_until(ACKNOWLEDGE_MAX, || process.is_gone());
-        tracing::info!(pid = legacy.pid, "replaced the guard of Surus 0.1.0");
-        Ok(())
-    }
-
-    fn find_or_start(data_dir: PathBuf, home: &Path, binary: Option<&Path>) -> io::Result<Guard> {
         let pid_file = home.join(state_files::GUARD);
         let Some(old) = find(&pid_file)? else {
             return start(&data_dir, &pid_file, binary, None);
@@ -180,6 +148,11 @@ impl Guard {
         let new = start(&data_dir, &pid_file, binary, Some(&old))?;
         old.kill()?;
         Ok(new)
+    }
+
+    /// Returns true if an earlier daemon with the state directory `home` may have left a guard.
+    pub(crate) fn is_recorded(home: &Path) -> io::Result<bool> {
+        home.join(state_files::GUARD).try_exists()
     }
 
     /// Allows `epoch` to write until `deadline` (CLOCK_BOOTTIME, ms). Returns once the guard has

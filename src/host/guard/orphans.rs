@@ -12,7 +12,6 @@ use std::sync::atomic::Ordering::SeqCst;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 use super::launch::{exe_of, is_ours, page_of};
-use super::legacy::LegacyGuard;
 use super::pidfd::Watched;
 use crate::postgres::process::backends::DirMatcher;
 
@@ -66,9 +65,6 @@ fn real_path(data_dir: &Path) -> Option<PathBuf> {
 /// Kills the process if it is an orphaned guard. A process that cannot be read is left alone.
 fn kill_if_orphaned(pid: i32, data_dir: &Path, exe: &str) -> bool {
     let Some(target) = Pid::from_raw(pid).filter(|_| is_called_guard(pid)) else { return false };
-    if let Ok(Some(legacy)) = LegacyGuard::open(pid) {
-        return legacy.guards(data_dir) && !legacy.has_postmaster() && legacy.kill().is_ok();
-    }
     // Open the pidfd first, so that a reused PID is never signaled.
     let Ok(pidfd) = pidfd_open(target, PidfdFlags::empty()) else { return false };
     let is_stray = is_ours(pid, exe).is_ok_and(|ours| ours) && has_no_server(pid, data_dir);

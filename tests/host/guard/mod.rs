@@ -1,7 +1,6 @@
 //! Tests the guard with a real PostgreSQL: nothing commits after the deadline, regardless of what
 //! happens to the daemon.
 mod harness;
-mod legacy;
 mod moved;
 mod orphans;
 mod process;
