@@ -16,8 +16,7 @@ fn reports_failure(text: &str) -> bool {
 
 fn complete_cluster(client: &Client) -> Option<Cluster> {
     let body = client.any("/why/cluster").and_then(parse).ok()?;
-    // An older daemon may respond with its status.
-    decode(Some(body).filter(|body| body["members"].is_array())?).ok()
+    decode(body).ok()
 }
 
 /// Adds the output to the failures that `surus ctl list` shows.

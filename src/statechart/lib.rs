@@ -223,13 +223,6 @@ impl Chart {
         source::parse(json)
     }
 
-    /// Parses a chart in the format of Surus 0.1.0, which has no `tags`. A final state is a failure
-    /// if it is named `failed`. Returns `None` if the chart has tags or is invalid.
-    #[doc(hidden)]
-    pub fn parse_untagged(json: &str) -> Option<Chart> {
-        source::parse_untagged(json)
-    }
-
     /// Returns the index of the state with this name.
     pub fn state(&self, name: &str) -> Option<usize> {
         self.states.iter().position(|row| row.name == name)

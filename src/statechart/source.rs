@@ -40,35 +40,9 @@ impl Fault {
 
 /// See [`Chart::parse`].
 pub(super) fn parse(json: &str) -> Result<Chart, Vec<Fault>> {
-    build(&read_form(json)?, json)
-}
-
-/// See [`Chart::parse_untagged`].
-pub(super) fn parse_untagged(json: &str) -> Option<Chart> {
-    let mut form = read_form(json).ok()?;
-    tag_final_states(&mut form.states)?;
-    build(&form, json).ok()
-}
-
-/// Tags each final state by its name. Returns `None` if any state has tags already.
-fn tag_final_states(states: &mut form::Ordered<StateForm>) -> Option<()> {
-    states.0.iter_mut().try_for_each(|(name, state)| {
-        if !state.tags.is_empty() {
-            return None;
-        }
-        if state.kind.is_some() {
-            state.tags.push(if name == "failed" { "failure" } else { "success" }.to_owned());
-        }
-        state.states.as_mut().map_or(Some(()), tag_final_states)
-    })
-}
-
-fn read_form(json: &str) -> Result<ChartForm, Vec<Fault>> {
-    serde_json::from_str(json).map_err(|error| vec![Fault::chart(error.to_string())])
-}
-
-fn build(form: &ChartForm, json: &str) -> Result<Chart, Vec<Fault>> {
-    let mut reader = Reader::new(form, fingerprint(json));
+    let form: ChartForm =
+        serde_json::from_str(json).map_err(|error| vec![Fault::chart(error.to_string())])?;
+    let mut reader = Reader::new(&form, fingerprint(json));
     reader.states(&form.states, None);
     reader.chart.initial = reader.initial(None, &form.initial, &form.states).unwrap_or_default();
     reader.edges(&form.states);

@@ -21,9 +21,6 @@ struct Arguments {
     /// Configuration file or directory; if omitted, PATRONI_CONFIGURATION or the other PATRONI_*
     /// variables must contain the complete configuration
     config: Option<PathBuf>,
-    // Accepted for compatibility with earlier releases, and without effect.
-    #[arg(hide = true, long = "whole")]
-    _whole: Option<String>,
     /// Print the version
     #[arg(long)]
     version: bool,

@@ -472,14 +472,6 @@ async fn handshake_of_0_1_0_is_rejected_with_upgrade_steps() {
 }
 
 #[test]
-fn chart_of_0_1_0_is_checked_and_drawn() {
-    for command in ["check", "draw"] {
-        let output = surus(&["chart", command], &sample("0.1.0", "chart.json"));
-        assert!(output.status.success(), "{output:?}");
-    }
-}
-
-#[test]
 fn scenario_of_0_1_0_is_parsed() {
     let text = fs::read_to_string(sample("0.1.0", "scenario.yaml")).expect("the file exists");
     assert!(
@@ -491,17 +483,6 @@ fn scenario_of_0_1_0_is_parsed() {
     let new = old.replace("deed", "operation").replace("whom", "target");
     let plan = |text: &str| Scenario::parse(text, &mut Vec::new()).expect("a valid scenario").plan;
     assert_eq!(plan(old), plan(&new));
-}
-
-#[test]
-fn flags_of_0_1_0_are_hidden_aliases() {
-    for line in ["sim --dense --aloud --faults fail_deeds,hang_deeds", "what-if --aloud"] {
-        let arguments: Vec<&str> = line.split(' ').collect();
-        let output = surus(&arguments, Path::new("--help"));
-        let help = String::from_utf8_lossy(&output.stdout);
-        assert!(output.status.success(), "{output:?}");
-        assert!(!["--dense", "--aloud", "_deeds"].iter().any(|old| help.contains(old)), "{help}");
-    }
 }
 
 #[test]

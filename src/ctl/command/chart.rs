@@ -111,7 +111,7 @@ fn check(out: &mut impl Write, files: &[String]) -> Result<()> {
     let files = if files.is_empty() { &all } else { files };
     let mut invalid = 0;
     for file in files {
-        match parse_any_format(file, &read(file)?) {
+        match Chart::parse(&read(file)?) {
             Ok(chart) => {
                 let (states, edges) = (chart.states.len(), chart.edges.len());
                 writeln!(out, "{file}: valid, {states} states and {edges} transitions")?;
@@ -178,17 +178,8 @@ fn open(name_or_file: &str) -> Result<Chart> {
 }
 
 fn parse(name: &str, json: &str) -> Result<Chart> {
-    parse_any_format(name, json).map_err(|faults| {
+    Chart::parse(json).map_err(|faults| {
         anyhow!("the chart is invalid:\n{}", format_errors(name, &faults).trim_end())
-    })
-}
-
-/// Parses a chart, and accepts the format of Surus 0.1.0 with a warning.
-fn parse_any_format(name: &str, json: &str) -> Result<Chart, Vec<Fault>> {
-    Chart::parse(json).or_else(|faults| {
-        let chart = Chart::parse_untagged(json).ok_or(faults)?;
-        eprintln!("warning: {name}: final states have no `tags`; add `success` or `failure`");
-        Ok(chart)
     })
 }
 

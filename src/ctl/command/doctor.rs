@@ -120,7 +120,7 @@ struct Clock {
 }
 
 impl Clock {
-    /// Returns `None` if the member's version does not report its time.
+    /// Returns `None` if the response has no valid time.
     fn of(name: &str, answer: &Value, [sent_at, answered]: [Timestamp; 2]) -> Option<Clock> {
         let wall: Timestamp = answer["wall"].as_str()?.parse().ok()?;
         let ahead_ms = [answered, sent_at].map(|at| wall.as_millisecond() - at.as_millisecond());
@@ -225,7 +225,7 @@ mod tests {
         assert_eq!(text::render(&found, false, Some(24)), expected);
     }
 
-    /// Members of older versions send the first wording.
+    /// The wording can differ between versions.
     #[test]
     fn missing_copies_are_listed_once_per_slot() {
         let missing = |subject: &str, slot: &str| {

@@ -118,13 +118,7 @@ fn dry_run(client: &Client, member: &Member, task: &Reinit) -> bool {
     let response = client.call("GET", &member.base, &path, None, ACTION_WAIT);
     let report = response.iter().find_map(|it| serde_json::from_str::<Report>(&it.body).ok());
     let Some(report) = report else {
-        line(&match response {
-            // An older daemon responds with its status, or does not know the path.
-            Ok(Response { code: 200 | 404, .. }) => table::failed(format_args!(
-                "{name} runs an older version of Surus that does not support `reinit --dry-run`"
-            )),
-            other => failed("reinitialize", name, other),
-        });
+        line(&failed("reinitialize", name, response));
         return false;
     };
     let verdict = if report.passed { "passed" } else { "failed" };

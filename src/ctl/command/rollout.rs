@@ -73,9 +73,6 @@ fn request(task: &Restart, at: Option<&str>, dry_run: bool) -> Value {
 fn accepted(response: Response) -> Outcome<Response> {
     match response.code {
         200 | 202 => Ok(response),
-        501 => Err("the member that was asked runs a version of Surus before 0.4.0, which has no \
-                    rolling restart; upgrade every member"
-            .into()),
         code => Err(format!("{} (status {code})", response.body.trim()).into()),
     }
 }

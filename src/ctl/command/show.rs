@@ -115,8 +115,7 @@ fn release(number: u64) -> String {
     }
 }
 
-/// Returns the URL path of a DCS key. Earlier releases do not decode it, so it is encoded only
-/// where a URL requires that.
+/// Returns the URL path of a DCS key. It is encoded only where a URL requires that.
 fn dcs_path(key: &str) -> String {
     const RESERVED: &AsciiSet =
         &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'%').add(b'<').add(b'>').add(b'?').add(b'`');

@@ -34,7 +34,6 @@ struct SwitchRequest {
 
 pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     let (scope, body) = select::cluster_for_switch(client, task.cluster.as_deref())?;
-    // Version 0.2.0 would ignore the site, and promote any member.
     if task.site.is_some() && body.sites.is_empty() {
         return Err(format!("No member of cluster {scope} has a site").into());
     }
@@ -106,8 +105,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     send_request(client, &scope, &request)
 }
 
-/// Validates the request that a confirmed switchover would send. This is a GET request, so a daemon
-/// that does not support dry runs cannot mistake it for a switchover.
+/// Validates the request that a confirmed switchover would send.
 fn dry_run(client: &Client, task: &Switchover, body: &Cluster) -> Outcome {
     let all = select::all(body);
     let leader = all.iter().find(|member| select::is_leader(member)).map(|it| it.name.clone());

@@ -14,7 +14,6 @@ use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 use surus_pure::input::RECORDING_BYTES_MAX;
 use surus_pure::patroni::bodies::diagnosis::Diagnosis;
-use surus_pure::patroni::bodies::status::Status;
 use surus_pure::problem::ResultExt;
 use surus_pure::web_view::{Recording, recorded_why};
 use surus_pure::why::Explanation;
@@ -89,24 +88,15 @@ fn print(body: Body, task: &Why) -> Outcome {
 }
 
 /// Formats the latest suspensions and stops by a guard, to follow another text. The result is empty
-/// if the member does not report them, as an older version does not.
+/// if the request fails.
 pub(super) fn guard_actions(client: &Client) -> String {
     let body: Outcome<Body> = fetch(client, "/why", "history");
     body.map(|body| text::guard(&body.guard)).unwrap_or_default()
 }
 
-/// Reads a path below `/why` for the command `what`. A daemon without that route treats the request
-/// as a health check and responds with its status.
+/// Reads a path below `/why` for the command `what`.
 pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str) -> Outcome<T> {
     let response = client.any(path)?;
-    let status: Status = serde_json::from_str(&response.body).unwrap_or_default();
-    if let Some(name) = status.patroni.map(|it| it.name) {
-        return Err(format!(
-            "{name} runs an older version of Surus that does not support `{what}`; upgrade it, or \
-             use -d with the address of an upgraded member"
-        )
-        .into());
-    }
     let invalid = |error| format!("could not read the response to `{what}`: {error}").into();
     Deserialize::deserialize(&parse(response)?).map_err(invalid)
 }
@@ -114,19 +104,4 @@ pub(super) fn fetch<T: DeserializeOwned>(client: &Client, path: &str, what: &str
 /// Encodes a value for a query string.
 pub(super) fn percent_encoded(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ctl::testing;
-
-    #[test]
-    fn daemon_without_route_is_reported_as_older_version() {
-        let client = testing::client(|_| Some(json!({"members": [], "patroni": {"name": "pg1"}})));
-        let Err(Stop::Error(text)) = fetch::<Explanation>(&client, "/why", "why") else {
-            panic!("the status is not an explanation");
-        };
-        assert!(text.starts_with("pg1 runs an older version of Surus"), "{text}");
-    }
 }

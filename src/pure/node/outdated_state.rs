@@ -50,10 +50,6 @@ impl Standing {
             Some(id) if id == cluster_id => Standing::Inside { leads },
             Some(_) => Standing::Outside,
             None if surus.get("joining").is_some() => Standing::Outside,
-            // Earlier versions do not report the cluster ID.
-            None if status.get("database_system_identifier").is_some() => {
-                Standing::Inside { leads }
-            }
             None => Standing::Unknown,
         }
     }
@@ -159,7 +155,6 @@ mod tests {
         assert_eq!(of(json!({"role": "primary", "surus": {"cluster_id": "c1"}})), REPLICA);
         let leader = json!({"cluster_id": "c1", "lease_deadline_ms": 1});
         assert_eq!(of(json!({"role": "primary", "surus": leader})), PRIMARY);
-        assert_eq!(of(json!({"database_system_identifier": "7", "surus": {}})), REPLICA);
         assert_eq!(of(json!({"surus": {}})), Unknown);
         assert_eq!(Standing::of(&json!({"patroni": {"scope": "b"}}), "main", "c1"), Unknown);
     }

@@ -7,7 +7,6 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use jiff::SignedDuration;
 
-use crate::fault::RENAMED;
 use crate::fault::random::{BASIC_KINDS, FURTHER_KINDS, ROLLOUT_KINDS};
 use crate::plan::Plan;
 use crate::plan::cutover::CUTOVER_KINDS;
@@ -39,7 +38,7 @@ pub struct SimArgs {
     #[arg(long, value_delimiter = ',', value_parser = kinds())]
     pub faults: Vec<String>,
     /// Generate short scenarios with a few related faults within seconds of each other
-    #[arg(long, alias = "dense", conflicts_with = "scenario")]
+    #[arg(long, conflicts_with = "scenario")]
     pub clustered: bool,
     /// Rerun the scenarios in a file or directory with different random numbers and timing
     #[arg(long, value_name = "FILE", conflicts_with_all = ["scenario", "clustered", "nodes", "faults"])]
@@ -62,7 +61,7 @@ pub struct SimArgs {
     #[arg(long)]
     pub jobs: Option<usize>,
     /// Print every event of a run
-    #[arg(long, alias = "aloud")]
+    #[arg(long)]
     pub verbose: bool,
     /// Afterwards, list the chart states and transitions that no run reached
     #[arg(long)]
@@ -90,7 +89,7 @@ pub fn duration(text: &str) -> Result<Duration, Problem> {
 }
 
 fn kinds() -> impl TypedValueParser<Value = String> {
-    let current = BASIC_KINDS
+    let names = BASIC_KINDS
         .iter()
         .chain(&FURTHER_KINDS)
         .chain(&SITE_KINDS)
@@ -98,11 +97,7 @@ fn kinds() -> impl TypedValueParser<Value = String> {
         .chain(&CUTOVER_KINDS)
         .chain(&[LONG_STEP_KIND, REVERT_KIND])
         .map(|name| PossibleValue::new(*name));
-    let former = RENAMED.map(|(name, _)| PossibleValue::new(name).hide(true));
-    PossibleValuesParser::new(current.chain(former)).map(|name| {
-        let renamed = RENAMED.iter().find(|(former, _)| *former == name);
-        renamed.map_or(name, |(_, current)| (*current).to_owned())
-    })
+    PossibleValuesParser::new(names)
 }
 
 impl SimArgs {

@@ -16,9 +16,8 @@ use flow_state::Step;
 pub use tag::Tag;
 pub use target::{Members, Target};
 
-/// Fault names of Surus 0.1.0, each with its current name.
-pub(crate) const RENAMED: [(&str, &str); 2] =
-    [("fail_deeds", "fail_operations"), ("hang_deeds", "hang_operations")];
+/// Fault names of Surus 0.1.0. Scenario files may use them, but no message suggests them.
+pub(crate) const FORMER_NAMES: [&str; 2] = ["fail_deeds", "hang_deeds"];
 
 /// One fault, named as in scenario files. Times are in ms of real time. A fault with a duration is
 /// followed by another fault that ends it.

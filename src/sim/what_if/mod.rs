@@ -41,7 +41,7 @@ pub struct WhatIfArgs {
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     runs: u64,
     /// Print every event of the first run
-    #[arg(long, alias = "aloud")]
+    #[arg(long)]
     verbose: bool,
 }
 

@@ -142,11 +142,6 @@ fn first_plan(client: &Client, cluster: &Cluster, action: &str, dry_run: &Value)
 fn accepted(response: Response) -> Outcome<Plan> {
     match response.code {
         200 | 202 => Ok(decode(serde_json::from_str(&response.body).unwrap_or_default())?),
-        501 => {
-            Err("the member that was asked runs a version of Surus before 0.5.0; upgrade every \
-                    member"
-                .into())
-        }
         _ => Err(response.body.trim().into()),
     }
 }

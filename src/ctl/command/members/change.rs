@@ -85,14 +85,9 @@ pub fn remove(client: &Client, request: &RemoveMember) -> Outcome {
     Ok(())
 }
 
-/// Reports from its row whether a member can be removed while reachable. No dry run is sent,
-/// because version 0.1.0 treats a request with any parameter besides `dry_run` as a real removal.
+/// Reports from its row whether a member can be removed while reachable.
 fn report_removable(row: &Value) -> Outcome {
-    let why = row.get("not_removable").ok_or(
-        "the queried member runs an older version of Surus that does not support this check; \
-         upgrade it or query another member (-d)",
-    )?;
-    if let Some(why) = why.as_str() {
+    if let Some(why) = row["not_removable"].as_str() {
         return Err(why.into());
     }
     line(&format!("{} can be removed", row["name"].as_str().unwrap_or_default()));
@@ -227,7 +222,6 @@ mod tests {
         );
     }
 
-    /// A version 0.1.0 member would remove the other member without confirmation.
     #[test]
     fn dry_run_with_even_if_alive_sends_no_delete() {
         let run_with = |row: Value| {
@@ -246,8 +240,6 @@ mod tests {
         assert_eq!(run_with(json!({"name": "n2", "not_removable": null})), Ok(()));
         let leads = json!({"name": "n2", "not_removable": "it leads"});
         assert_eq!(run_with(leads), Err("it leads".into()));
-        let message = format!("{:?}", run_with(json!({"name": "n2"})));
-        assert!(message.contains("an older version"), "{message}");
     }
 
     /// Otherwise the command would succeed while the lost member kept its vote.

@@ -7,7 +7,7 @@ use serde::de::value::{self, EnumAccessDeserializer, StrDeserializer};
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, Visitor};
 use surus_pure::problem::{Problem, problem};
 
-use crate::fault::{Fault, RENAMED};
+use crate::fault::{FORMER_NAMES, Fault};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NamedFault(pub Fault);
@@ -47,7 +47,7 @@ impl TryFrom<String> for KnownName {
         if names.contains(&name.as_str()) {
             return Ok(KnownName(name));
         }
-        names.retain(|name| RENAMED.iter().all(|(former, _)| former != name));
+        names.retain(|name| !FORMER_NAMES.contains(name));
         names.sort_unstable();
         Err(problem!(
             "unknown variant `{name}`; docs/reference/faults.md describes the faults, which are {}",
