@@ -23,7 +23,7 @@ pub(crate) fn may_become_primary(world: &mut World, at: usize) -> bool {
     };
     // A site that cannot reach its peer returns as a primary, as the manual states.
     world.remote.by_mistake |=
-        world.ctx.handover.takeover.is_some() && !world.remote.is_available();
+        world.remote.handover.takeover.is_some() && !world.remote.is_available();
     !poll(world, at, &address)
 }
 

@@ -9,7 +9,6 @@ use crate::check::liveness::second_site;
 use crate::check::safety::slot_retention::{Round, broken, needs, rules};
 use crate::engine::context::Context;
 use crate::engine::world::World;
-use crate::model::client::Client;
 use crate::model::host::Host;
 use crate::plan::PEER_SLOT;
 use crate::postgres::logical_slots::maintain_logical_slots;
@@ -29,7 +28,7 @@ pub fn maintain_slots(world: &mut World, at: usize) {
     if !works || !world.is_of_this_cluster(host) {
         return;
     }
-    advance_active_slots(&mut world.hosts[at], &mut world.client, &world.ctx);
+    advance_active_slots(world, at);
     preparation::watch_slots(&mut world.hosts[at], &world.ctx);
     if world.hosts[at].may_begin_task() {
         let (needs, retained) = (needs(world, at), second_site::retains_wal(world, at));
@@ -75,7 +74,8 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &mut Context) 
 
 /// Advances the active slots. They are used by this node's streaming standbys, by the other site,
 /// and by the client of the other permanent slots, which reads from the primary half of the time.
-fn advance_active_slots(host: &mut Host, client: &mut Client, ctx: &Context) {
+fn advance_active_slots(world: &mut World, at: usize) {
+    let (host, client, ctx) = (&mut world.hosts[at], &mut world.client, &world.ctx);
     let streaming = walsenders(&host.postgres, ctx).into_iter();
     let mut has: Vec<(String, Lsn)> =
         streaming.map(|sender| (slot_name(&sender.application_name), sender.flush_lsn)).collect();
@@ -84,7 +84,7 @@ fn advance_active_slots(host: &mut Host, client: &mut Client, ctx: &Context) {
     let reads = leads && (ctx.now / CLIENT_PERIOD_MS).is_multiple_of(2);
     let Some(daemon) = host.daemon.as_ref() else { return };
     let Some(cluster) = host.postgres.cluster_mut() else { return };
-    let other_site = ctx.handover.stream.filter(|(from, _)| *from == host.at);
+    let other_site = world.remote.handover.stream.filter(|(from, _)| *from == host.at);
     has.extend(other_site.map(|(_, received)| (PEER_SLOT.into(), received)));
     for slot in daemon.core.dynamic().permanent_slots.iter().filter(|it| it.name != PEER_SLOT) {
         if reads && cluster.slots.all.contains_key(&slot.name) {

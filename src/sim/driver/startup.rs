@@ -51,7 +51,7 @@ pub fn start_daemon(world: &mut World, at: usize) {
         log: host.disk.read_log(),
         now: host.local(ctx),
     });
-    let saved = &host.bounds_file.durable.saved;
+    let saved = &host.disk.bounds_file.durable.saved;
     core.restore_bounds(saved.clone());
     host.daemon = Some(Daemon { saver: Saver::new(saved.clone()), ..Daemon::new(core) });
     supervision::resume(host);

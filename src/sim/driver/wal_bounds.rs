@@ -7,7 +7,7 @@ use surus_pure::cluster::failover::bounds::saver::Observed;
 /// Runs one round of the task. A round does not begin while the previous write is in progress.
 pub(super) fn save(host: &mut Host, ctx: &Context) {
     let now = host.local(ctx);
-    let (Some(daemon), file) = (&mut host.daemon, &mut host.bounds_file) else { return };
+    let (Some(daemon), file) = (&mut host.daemon, &mut host.disk.bounds_file) else { return };
     if file.flush(ctx.now, host.disk.stuck) {
         daemon.saver.written(file.durable.saved.clone());
     }

@@ -11,7 +11,6 @@ use super::queue::Queue;
 use super::rng::{Clock, Fingerprint, Rng};
 use crate::fault::Fault;
 use crate::model::archive::Archives;
-use crate::model::handover::Handover;
 use crate::model::long_steps::{LongSteps, Running, Worker};
 use crate::model::power_loss::Outages;
 use crate::model::remote_hosts::RemoteHosts;
@@ -57,7 +56,6 @@ pub struct Context {
     pub(crate) environment: Environment,
     pub(crate) retention: Retention,
     pub(crate) stalls: Stalls,
-    pub(crate) handover: Handover,
     pub(crate) archives: Archives,
     pub(crate) remote_hosts: RemoteHosts,
     queue: Queue,
@@ -85,7 +83,6 @@ impl Context {
             environment: plan.environment,
             retention: Retention::default(),
             stalls: Stalls::default(),
-            handover: Handover::default(),
             archives: Archives::default(),
             remote_hosts: RemoteHosts::listed_in(first_config.standby_cluster.as_ref()),
             queue: Queue::default(),

@@ -11,9 +11,8 @@ use crate::check::steady_state::SETTLES_MS;
 use crate::driver::consensus::propose;
 use crate::engine::context::NO_NODE;
 use crate::engine::world::World;
-use crate::model::handover::FOREVER;
 use crate::model::host::Host;
-use crate::model::remote_site::RoleSwap;
+use crate::model::remote_site::{FOREVER, RoleSwap};
 use crate::postgres::replication::transfer_ms;
 use crate::postgres::wal::{Wal, lsn_of};
 use surus_pure::cluster::Millis;
@@ -50,7 +49,7 @@ pub(super) fn begin(world: &mut World, until: Millis) {
     world.remote.writable = false;
     let received = world.hosts.iter().filter_map(|host| Some(host.postgres.cluster()?.wal.len()));
     let lag = received.min().map_or(0, |len| world.remote.wal.len().saturating_sub(len));
-    world.ctx.handover.caught_up_at = world.ctx.now + transfer_ms(&world.ctx, lag);
+    world.remote.handover.caught_up_at = world.ctx.now + transfer_ms(&world.ctx, lag);
     enter(world, RoleSwap::Leaving(until), "the other site is demoted");
 }
 
@@ -69,10 +68,10 @@ fn check_successor(world: &World) -> Result<String, Problem> {
 pub(super) fn proceed(world: &mut World) {
     stream(world);
     if second_site::is_pending(world) {
-        world.ctx.handover.busy_at = world.ctx.now;
+        world.remote.handover.busy_at = world.ctx.now;
     }
     if world.checks.is_standby_cluster() {
-        world.ctx.handover.standby_epoch = world.checks.epoch;
+        world.remote.handover.standby_epoch = world.checks.epoch;
     }
     let is_lost = is_site_lost(world);
     match world.remote.change {
@@ -80,11 +79,13 @@ pub(super) fn proceed(world: &mut World) {
         RoleSwap::Leaving(until) => promote_this_site(world, until),
         RoleSwap::Away(FOREVER) if world.ctx.has_expectations() => {}
         RoleSwap::Away(_) if is_lost => {
-            world.ctx.handover.takeover = Some(world.checks.epoch);
-            world.ctx.handover.has_later_failover = false;
+            world.remote.handover.takeover = Some(world.checks.epoch);
+            world.remote.handover.has_later_failover = false;
             promote_other_site(world, "the other site is promoted, because this site is lost");
         }
-        RoleSwap::Away(until) if world.ctx.now >= until && world.ctx.handover.stream.is_some() => {
+        RoleSwap::Away(until)
+            if world.ctx.now >= until && world.remote.handover.stream.is_some() =>
+        {
             enter(world, RoleSwap::Returning, "the operator demotes this site");
         }
         RoleSwap::Away(_) => {}
@@ -110,21 +111,21 @@ fn is_site_lost(world: &mut World) -> bool {
 
 fn enter(world: &mut World, stage: RoleSwap, text: &str) {
     world.ctx.log(NO_NODE, text);
-    (world.remote.change, world.ctx.handover.stage_began_at) = (stage, world.ctx.now);
+    (world.remote.change, world.remote.handover.stage_began_at) = (stage, world.ctx.now);
 }
 
 /// Demotes a site that was superseded, and begins the last handover once all members follow.
 fn follow_other_site(world: &mut World) {
     let now = world.ctx.now;
     if world.checks.only_follows() {
-        world.ctx.handover.takeover = None;
-    } else if world.ctx.handover.takeover.is_some() {
+        world.remote.handover.takeover = None;
+    } else if world.remote.handover.takeover.is_some() {
         world.client.protect_nothing();
         if world.hosts.iter().any(|host| !host.powered) {
-            world.ctx.handover.next_command_at = now + NOTICES_MS;
+            world.remote.handover.next_command_at = now + NOTICES_MS;
         }
     }
-    if world.remote.by_mistake || world.ctx.handover.takeover.is_some() {
+    if world.remote.by_mistake || world.remote.handover.takeover.is_some() {
         demote_this_site(world);
     }
     let follows = world.ctx.story_has_ended() && second_site::follows(world);
@@ -184,10 +185,10 @@ fn promote_other_site(world: &mut World, text: &str) {
 
 /// Sends a command to the arbiter. A forwarded duplicate could arrive after the next command.
 pub(super) fn send(world: &mut World, command: Command) {
-    let is_due = world.ctx.now >= world.ctx.handover.next_command_at;
+    let is_due = world.ctx.now >= world.remote.handover.next_command_at;
     let Some(at) = world.arbiter().filter(|_| is_due) else { return };
     if !world.hosts[at].frozen && !world.network.is_suspended(at) {
-        world.ctx.handover.next_command_at = world.ctx.now + REPEAT_MS;
+        world.remote.handover.next_command_at = world.ctx.now + REPEAT_MS;
         propose(world, at, command);
     }
 }
@@ -219,7 +220,7 @@ fn stream(world: &mut World) {
     let follows = matches!(world.remote.change, RoleSwap::Away(_) | RoleSwap::Returning);
     let is_able = follows && world.remote.is_available() && world.network.streams(world.ctx.now);
     let source = is_able.then(|| choose(world)).flatten().map(|(host, _)| host.at);
-    world.ctx.handover.stream = source.and_then(|at| {
+    world.remote.handover.stream = source.and_then(|at| {
         let postgres = &world.hosts[at].postgres;
         let mut wal = postgres.cluster()?.wal.clone();
         wal.truncate(postgres.flushed());

@@ -6,7 +6,6 @@ use crate::driver::consensus::propose;
 use crate::engine::event::{Event, HostEvent};
 use crate::engine::world::{World, newest};
 use crate::fault::Fault;
-use crate::model::bounds_file::BoundsFile;
 use crate::model::disk::Disk;
 use crate::model::host::{Host, key_of};
 use crate::model::network::addr_of;
@@ -51,7 +50,6 @@ pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
     host.kill_daemon("the state directory was lost", &mut world.network, ctx);
     let recorded = host.disk.recorded.take();
     host.disk = Disk { recorded, stuck: host.disk.stuck, ..Disk::new() };
-    host.bounds_file = BoundsFile::default();
     host.raft_id += RAFT_ID_STEP;
     host.member.key = Some(key_of(host.raft_id));
     // No member knows the new identity, so it must listen at the address its peers have configured.

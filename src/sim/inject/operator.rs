@@ -60,7 +60,7 @@ pub fn request_leader(world: &mut World, to: usize, failover: bool, in_ms: Milli
     let candidate = Some(world.hosts[to].name.clone());
     let later = in_ms > 0 && leader.is_some();
     let scheduled_at = later.then(|| wall_clock(world.ctx.now + in_ms).to_string());
-    world.ctx.handover.has_later_failover |= leader.is_none();
+    world.remote.handover.has_later_failover |= leader.is_none();
     let request = FailoverRequest { leader, candidate, scheduled_at };
     propose(world, asked, Command::SetFailover { request });
 }
@@ -182,7 +182,7 @@ pub fn replace_leader(world: &mut World, to: usize) {
     let (Some(lease), Some(at)) = (lease, world.arbiter()) else { return };
     stop_leader(world, at, lease.holder);
     let candidate = world.hosts[to].name.clone();
-    world.ctx.handover.has_later_failover = true;
+    world.remote.handover.has_later_failover = true;
     propose(world, at, Command::ReplaceLeader { epoch: lease.epoch, candidate });
 }
 
@@ -263,7 +263,7 @@ fn fail_over(world: &mut World) {
         world.ctx.log(arbiter, "the operator confirms that the last leader does not write");
         propose(world, arbiter, is_down);
     }
-    world.ctx.handover.has_later_failover = true;
+    world.remote.handover.has_later_failover = true;
     let request = FailoverRequest { leader: None, candidate, scheduled_at: None };
     propose(world, arbiter, Command::SetFailover { request });
 }

@@ -19,7 +19,6 @@ pub(crate) struct Snapshot {
     node: usize,
     raft_id: u64,
     disk: Disk,
-    bounds_file: BoundsFile,
     postgres: Postgres,
 }
 
@@ -70,6 +69,7 @@ fn take_snapshot(world: &mut World, target: Target) -> Snapshot {
         log: host.disk.log.clone(),
         journal: host.disk.journal.clone(),
         slots: host.disk.slots.clone(),
+        bounds_file: BoundsFile::with(host.disk.bounds_file.durable.clone()),
         beside: host.disk.beside,
         ..Disk::new()
     };
@@ -78,12 +78,11 @@ fn take_snapshot(world: &mut World, target: Target) -> Snapshot {
         postgres.forget_unflushed();
         postgres.terminate(false);
     }
-    let bounds_file = BoundsFile::with(host.bounds_file.durable.clone());
-    Snapshot { node, raft_id: host.raft_id, disk, bounds_file, postgres }
+    Snapshot { node, raft_id: host.raft_id, disk, postgres }
 }
 
 fn revert(world: &mut World, plan: Revert, snapshot: Snapshot) {
-    let Snapshot { node, disk, bounds_file, postgres, .. } = snapshot;
+    let Snapshot { node, disk, postgres, .. } = snapshot;
     apply(world, Fault::PowerCut { target: Target::Node(node), ms: plan.ms });
     world.ctx.log(node, "FAULT: the host is reverted to its snapshot");
     let host = &mut world.hosts[node];
@@ -91,7 +90,6 @@ fn revert(world: &mut World, plan: Revert, snapshot: Snapshot) {
     host.postgres = Postgres { generation: host.postgres.generation, ..postgres };
     if !plan.data_only {
         host.disk = Disk { recorded: host.disk.recorded.take(), stuck: host.disk.stuck, ..disk };
-        host.bounds_file = bounds_file;
     }
     let is_only_copy = world.ctx.plan.witnesses + 1 == world.ctx.plan.nodes;
     if let Some(cluster) = host.postgres.cluster().filter(|_| is_only_copy) {

@@ -10,9 +10,8 @@ use crate::engine::context::NO_NODE;
 use crate::engine::event::Event;
 use crate::engine::world::{REMOTE_WRITE_MS, World, newest};
 use crate::fault::Fault;
-use crate::model::handover::FOREVER;
 use crate::model::host::Host;
-use crate::model::remote_site::{REMOTE, RemoteSite, RoleSwap};
+use crate::model::remote_site::{FOREVER, REMOTE, RemoteSite, RoleSwap};
 use crate::postgres::archiver;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::standby_cluster::hold;
@@ -231,7 +230,8 @@ pub fn hand_over(world: &mut World) {
         return world.ctx.after(1000, Event::HandOver);
     }
     let wal = std::mem::take(&mut world.remote.wal);
-    world.remote = RemoteSite { wal, writable: false, ..RemoteSite::default() };
+    let handover = world.remote.handover;
+    world.remote = RemoteSite { wal, handover, writable: false, ..RemoteSite::default() };
     let follows = world.hosts.iter().filter_map(|host| host.daemon.as_ref()).any(|daemon| {
         let config = daemon.core.cluster().config.as_ref();
         config.is_none_or(|config| config["standby_cluster"].is_object())

@@ -15,7 +15,6 @@ use surus_pure::cluster::pooler::driver::Driver;
 use surus_pure::cluster::progress;
 use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
-use surus_pure::cluster::slots::restarts::Restarts;
 use surus_pure::cluster::standby_cluster::peer::PeerState;
 use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::sync::stalled::Confirmations;
@@ -147,9 +146,6 @@ pub struct Daemon {
     /// The unclaimed slots as the check independently tracks them, each with the host time in ms
     /// since which it has been unclaimed.
     pub unclaimed: BTreeMap<String, Millis>,
-    #[doc(hidden)]
-    #[deprecated(note = "unused")]
-    pub restarts: Restarts,
     /// The `standby` flow.
     pub(crate) standby: Supervisor,
     /// The source and target states of that flow's transitions during the current event.
@@ -233,8 +229,6 @@ impl Daemon {
             leader_at: (0, Lsn(0)),
             orphans: Orphans::default(),
             unclaimed: BTreeMap::new(),
-            #[allow(deprecated)]
-            restarts: Restarts::default(),
             standby: Supervisor::default(),
             standby_transitions: Vec::new(),
             journal_error: None,

@@ -11,6 +11,7 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::bounds_file::BoundsFile;
 use crate::postgres::slots::SlotRecords;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::consensus::membership::founding::FoundingRecord;
@@ -54,6 +55,7 @@ pub struct Disk {
     pub journal: BTreeMap<&'static str, JournalEntry>,
     /// The state file for logical slots.
     pub slots: SlotRecords,
+    pub(crate) bounds_file: BoundsFile,
     /// The ID and timeline of a copy that accepted writes as a second primary, if there was one.
     pub beside: Option<(u64, u32)>,
     /// What happens to the next journal record.
@@ -78,6 +80,7 @@ impl Disk {
             unflushed: VecDeque::new(),
             journal: BTreeMap::new(),
             slots: SlotRecords::default(),
+            bounds_file: BoundsFile::default(),
             beside: None,
             fate: JournalFate::Well,
             stuck: false,

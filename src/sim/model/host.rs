@@ -5,7 +5,6 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::ailment::Ailment;
-use super::bounds_file::BoundsFile;
 use super::cutover::CutoverFiles;
 use super::daemon::{Daemon, RunningFlow};
 use super::disk::Disk;
@@ -65,8 +64,6 @@ pub struct Host {
     pub clock: Clock,
     /// The state directory.
     pub disk: Disk,
-    /// A file of the state directory, which the released `Disk` cannot get as a field.
-    pub(crate) bounds_file: BoundsFile,
     /// The data directory and its server.
     pub postgres: Postgres,
     /// The guard of that server.
@@ -156,7 +153,6 @@ impl Host {
             member,
             clock,
             disk: Disk::new(),
-            bounds_file: BoundsFile::default(),
             postgres: Postgres::new(),
             guard: Guard::new(at, clock),
             pooler: Pooler::default(),
@@ -288,7 +284,7 @@ impl Host {
         }
         ctx.log(self.at, &format!("the daemon exited: {why}"));
         self.disk.crash(ctx.rng.below(4));
-        self.bounds_file.crash(ctx.now, self.disk.stuck);
+        self.disk.bounds_file.crash(ctx.now, self.disk.stuck);
         self.daemon = None;
         self.frozen = false;
         self.stalled.clear();

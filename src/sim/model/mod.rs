@@ -9,7 +9,6 @@ pub mod daemon;
 pub(crate) mod describe;
 pub mod disk;
 pub mod guard;
-pub(crate) mod handover;
 pub mod host;
 pub mod link;
 pub(crate) mod long_steps;

@@ -3,11 +3,14 @@ use crate::postgres::data_directory::Cluster;
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::Millis;
 use surus_pure::operation::Source;
+use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The pseudo node number of the other site, used as a server's upstream.
 pub const REMOTE: usize = usize::MAX;
 /// The number of records that the other site receives in one step while it follows.
 const STREAM_BATCH_RECORDS: usize = 60;
+/// The end of the last role swap of a run, after which this site remains the primary.
+pub(crate) const FOREVER: Millis = Millis::MAX;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RoleSwap {
@@ -21,6 +24,29 @@ pub enum RoleSwap {
     Away(Millis),
     /// `standby_cluster` is being restored. The other site is promoted once it has all WAL.
     Returning,
+}
+
+/// The state of two sites that are operated as the manual describes. All times are real times in
+/// ms.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Handover {
+    /// The beginning of the current stage of the role swap.
+    pub stage_began_at: Millis,
+    /// The expected time at which all members have the WAL of the demoted other site.
+    pub caught_up_at: Millis,
+    /// The last time at which the operator had work left.
+    pub busy_at: Millis,
+    /// The earliest time of the operator's next command.
+    pub next_command_at: Millis,
+    /// The last lease epoch in which this site was a standby cluster.
+    pub standby_epoch: u64,
+    /// The lease epoch in which this site was lost and the other site took over. It is `None` again
+    /// once this site is demoted.
+    pub takeover: Option<u64>,
+    /// Whether the operator has requested a failover in this site since the last takeover.
+    pub has_later_failover: bool,
+    /// The node from which the other site streams, and the end of the WAL that it has received.
+    pub stream: Option<(usize, Lsn)>,
 }
 
 #[derive(Clone, Debug)]
@@ -37,6 +63,7 @@ pub struct RemoteSite {
     pub change: RoleSwap,
     /// Whether the site was promoted while this site was the primary, and this site still writes.
     pub by_mistake: bool,
+    pub(crate) handover: Handover,
 }
 
 impl Default for RemoteSite {
@@ -49,6 +76,7 @@ impl Default for RemoteSite {
             replaced: false,
             change: RoleSwap::None,
             by_mistake: false,
+            handover: Handover::default(),
         }
     }
 }

@@ -192,8 +192,9 @@ fn run_to_completion(world: &mut World, watch: Watch) -> Result<Millis, Violatio
         step(world)?;
     }
     let healed_at = world.ctx.now;
-    let calm_since =
-        |world: &World| healed_at.max(world.ctx.long_steps.busy_at).max(world.ctx.handover.busy_at);
+    let calm_since = |world: &World| {
+        healed_at.max(world.ctx.long_steps.busy_at).max(world.remote.handover.busy_at)
+    };
     let mut healthy_since = None;
     while world.ctx.now
         < calm_since(world).max(world.ctx.plan.expects_until).saturating_add(RECOVERY_MS_MAX)

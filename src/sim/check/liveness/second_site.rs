@@ -18,9 +18,8 @@
 //! or with several hosts do not hand over.
 use super::recovery::{RECOVERY_MS_MAX, streams};
 use crate::engine::world::World;
-use crate::model::handover::FOREVER;
 use crate::model::host::Host;
-use crate::model::remote_site::{REMOTE, RoleSwap};
+use crate::model::remote_site::{FOREVER, REMOTE, RoleSwap};
 use crate::plan::PEER_SLOT;
 use crate::postgres::slots::Slot;
 use crate::postgres::{archive_recovery, blocking};
@@ -75,7 +74,8 @@ pub(crate) fn missing(world: &World) -> Option<String> {
 /// Reports a stage of a role swap that does not end although all faults have ended.
 pub(crate) fn overdue(world: &World) -> Option<String> {
     let ctx = &world.ctx;
-    let since = ctx.faulted_at.max(ctx.long_steps.busy_at).max(ctx.handover.stage_began_at);
+    let since =
+        ctx.faulted_at.max(ctx.long_steps.busy_at).max(world.remote.handover.stage_began_at);
     let since = since.max(ctx.plan.expects_until);
     if !ctx.healed || ctx.now < since + RECOVERY_MS_MAX || !is_pending(world) {
         return None;
@@ -85,7 +85,7 @@ pub(crate) fn overdue(world: &World) -> Option<String> {
             let name = straggler(world).map_or("the cluster", |host| &host.name);
             format!("{name} does not follow the other site")
         }
-        RoleSwap::Leaving(_) if ctx.now < ctx.handover.caught_up_at + RECOVERY_MS_MAX => {
+        RoleSwap::Leaving(_) if ctx.now < world.remote.handover.caught_up_at + RECOVERY_MS_MAX => {
             return None;
         }
         RoleSwap::Leaving(_) => "the handover to this site has not ended".into(),
@@ -99,7 +99,7 @@ pub(crate) fn overdue(world: &World) -> Option<String> {
 /// Checks the first primary after a handover to this site.
 pub(crate) fn this_site_lacks_commits(world: &World, primary: &Host) -> Option<String> {
     let (checks, theirs) = (&world.checks, &world.remote.wal);
-    let promoted_in = world.ctx.handover.standby_epoch;
+    let promoted_in = world.remote.handover.standby_epoch;
     let is_forced = checks.failovers.iter().any(|(after, _)| *after >= promoted_in);
     // The last record is the shutdown checkpoint.
     let missing = theirs.len().saturating_sub(1 + theirs.common(&primary.postgres.cluster()?.wal));

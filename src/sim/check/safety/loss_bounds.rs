@@ -71,7 +71,7 @@ fn heard_before_restart(world: &World, host: &Host) -> Millis {
     if world.hosts.iter().any(|host| host.reverted_from > 0) {
         return 0;
     }
-    host.bounds_file.durable.leader_heard_at
+    host.disk.bounds_file.durable.leader_heard_at
 }
 
 /// Returns true if the arbiter has heard nothing from or about the primary since it started.

@@ -30,7 +30,7 @@ pub fn single_writing_site(world: &World) -> Option<String> {
     let remote = &world.remote;
     let writes = world.other_site_writes() && remote.is_available() && !remote.by_mistake;
     // Only a failover that is requested after the takeover makes a returning site a second primary.
-    let handover = &world.ctx.handover;
+    let handover = &world.remote.handover;
     if !writes || handover.takeover.is_some() && handover.has_later_failover {
         return None;
     }
