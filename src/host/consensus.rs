@@ -22,10 +22,10 @@ use std::time::{Duration, Instant};
 use actix::prelude::*;
 use tokio::sync::{mpsc, oneshot, watch};
 
+pub(crate) use mailbox::OtherClusters;
 pub use mailbox::{
     CoreInput, GiveUpVote, PeerNotification, Propose, SetMember, SetPki, WatchdogOpened, Written,
 };
-pub(crate) use mailbox::{OtherClusters, ProposeEntry};
 pub use over_rest::{AskOverRest, OverRest, PromiseOverRest};
 
 use crate::consensus::keyring::Keyring;
@@ -45,7 +45,7 @@ use surus_pure::cluster::state::command::Outcome;
 use surus_pure::config::HostPort;
 use surus_pure::consensus;
 use surus_pure::consensus::event::ConsensusEvent;
-use surus_pure::consensus::io::{self, Input, Output, Persisted};
+use surus_pure::consensus::io::{Input, Output};
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::FoundingStatus;
 use surus_pure::consensus::raft::group;
@@ -146,24 +146,14 @@ impl Consensus {
 
     /// Returns the outputs for an input. Everything that they depend on is durable on return.
     fn outputs_of(&mut self, input: Input) -> Vec<Output> {
-        self.step(|core, now| core.handle(now, input))
-    }
-
-    fn step(
-        &mut self,
-        take: impl FnOnce(&mut consensus::Consensus, Millis) -> io::Step,
-    ) -> Vec<Output> {
         let now = clock::now();
         if now >= self.wall_due {
             self.wall_due = now + WALL_EVERY_MS;
             self.core.set_wall(clock::wall());
         }
-        let step = take(&mut self.core, now);
-        match Persisted::persist(step, |record| self.persist_founding_record(&record)) {
-            Ok(Persisted { outputs, decided }) => {
-                decided.iter().for_each(|entry| tracing::debug!("{entry}"));
-                outputs
-            }
+        let step = self.core.handle(now, input);
+        match step.persist(|record| self.persist_founding_record(&record)) {
+            Ok(outputs) => outputs,
             Err(why) => fence("could not write the founding record", &why),
         }
     }

@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use super::cluster::Millis;
 use super::cluster::pooler::Drain;
 use super::cluster::state::command::Command;
-use super::cluster::state::log_entry::LogEntry;
 use super::postgres::wal::lsn::Lsn;
 use super::problem::Problem;
 
@@ -202,8 +201,6 @@ pub enum Operation {
         /// The error of the last attempt.
         obstacle: String,
     },
-    /// Like [`Operation::Propose`], for any entry.
-    ProposeEntry { entry: LogEntry },
     /// Runs a step of this node's part in a restore or major upgrade.
     Cutover { step: CutoverWork, assignment: Box<Assignment> },
     /// Writes checkpoints or a restartpoint while PostgreSQL serves clients, so that the following

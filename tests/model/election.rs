@@ -309,13 +309,13 @@ impl ElectionModel {
 
     fn commit(&self, state: &mut State, command: Command) {
         let entry = match self.mutation {
-            Mutation::EndNotRecorded => command.into(),
+            Mutation::EndNotRecorded => command,
             _ => with_record(&self.context(&state.cluster, state.now), &state.seen, command),
         };
         state.ending = Ending::of(&state.cluster, &entry).or(state.ending.take());
         state.seen.record_end(state.ending.as_ref().map(|it| it.end.clone()));
         let index = state.cluster.applied + 1;
-        assert_eq!(entry.apply(&mut state.cluster, index), Outcome::Done);
+        assert_eq!(state.cluster.apply(index, entry), Outcome::Done);
     }
 
     fn release(&self, state: &mut State, cause: Cause, is_clean: bool) {

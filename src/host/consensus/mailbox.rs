@@ -13,9 +13,7 @@ use crate::os::clock;
 use crate::peer::{Access, PeerEvent, Pki};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::Input;
-use surus_pure::consensus::propose_entry;
 use surus_pure::doctor::disk::report_exit;
 use surus_pure::problem::Problem;
 
@@ -37,11 +35,6 @@ pub struct Written(pub u64, pub std::io::Result<Duration>);
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Propose(pub Command, pub oneshot::Sender<Result<Outcome, Problem>>);
-
-/// Like [`Propose`], for any entry.
-#[derive(Message)]
-#[rtype(result = "()")]
-pub struct ProposeEntry(pub LogEntry, pub oneshot::Sender<Result<Outcome, Problem>>);
 
 /// Makes this node a learner before it stops.
 #[derive(Message)]
@@ -137,17 +130,9 @@ impl Handler<ExitNotice> for Consensus {
 
 impl Handler<Propose> for Consensus {
     type Result = ();
-    fn handle(&mut self, Propose(command, reply): Propose, ctx: &mut Self::Context) {
-        self.handle(ProposeEntry(command.into(), reply), ctx);
-    }
-}
-
-impl Handler<ProposeEntry> for Consensus {
-    type Result = ();
-    fn handle(&mut self, ProposeEntry(entry, reply): ProposeEntry, _: &mut Self::Context) {
+    fn handle(&mut self, Propose(command, reply): Propose, _: &mut Self::Context) {
         let ticket = self.ticket(reply);
-        let outputs = self.step(|core, now| propose_entry(core, now, ticket, entry));
-        self.execute_outputs(outputs);
+        self.handle_input(Input::Propose { ticket, command });
     }
 }
 

@@ -15,11 +15,9 @@ use crate::consensus::{AskOverRest, Consensus, NodeRequest};
 use crate::consensus::{start, state_dir_advice};
 use crate::guard::deadline::{Deadline, SharedDeadline};
 use crate::node::NodeContext;
-use crate::node::api::requests::serve_proposals;
 use crate::node::state::context::{GuardState, PendingRequests, Wake};
 use crate::node::state::method_history::TriedMethods;
 use crate::node::state::scheduled_restart::ScheduledRestart;
-use crate::node::task::detach;
 use crate::os::fs::create_dirs;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
@@ -91,7 +89,6 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
     let mut handle =
         Handle::new(shared_config.clone(), view.clone(), local_out, dynamic_out, requests_in);
     handle.journal = journal.reader();
-    let proposals = handle.open_proposals();
     let rest = rest::Interface::open(handle, &listen).map_err(|error| error.to_string())?;
     let run_as = server.as_ref().and_then(|s| s.run_as.clone());
     let context = Rc::new(NodeContext {
@@ -119,7 +116,6 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         callbacks: RefCell::new(Callbacks::new(state_dir, run_as)),
         is_over: Cell::new(false),
     });
-    detach(serve_proposals(Rc::downgrade(&context), proposals));
     Ok(Built { context, words, requests, former_name })
 }
 

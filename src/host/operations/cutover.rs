@@ -11,13 +11,13 @@ use std::rc::Rc;
 use futures_util::future::LocalBoxFuture;
 use surus_pure::cluster::cutover::{Change, Job, Step};
 use surus_pure::cluster::facts::DataDirectory;
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::operation::Assignment;
 use surus_pure::operation::{CutoverWork as Work, Report};
 use surus_pure::problem::{Problem, problem};
 
 use super::bootstrap::Mode;
-use super::propose::propose_entry;
+use super::propose::propose;
 use crate::node::state::context::NodeContext;
 use crate::node::state::copy_id;
 use crate::postgres::recovery::timelines;
@@ -55,7 +55,7 @@ async fn record(
     part: &Assignment,
     step: Step,
 ) -> Result<Report, Problem> {
-    propose_entry(context, LogEntry::Cutover(Change::new(part.version, step))).await
+    propose(context, Command::Cutover(Change::new(part.version, step))).await
 }
 
 async fn release(context: &Rc<NodeContext>, part: &Assignment) -> Result<Report, Problem> {

@@ -154,7 +154,6 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
         Op::AwaitReady { member, checkpoint } => {
             Box::pin(async move { propose::await_ready(node, member.as_deref(), checkpoint).await })
         }
-        Op::ProposeEntry { entry } => Box::pin(propose::propose_entry(node, entry)),
         Op::Cutover { step, assignment } => {
             Box::pin(async move { cutover::execute(node, mode, step, &assignment).await })
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::consensus::{GiveUpVote, ProposeEntry};
+use crate::consensus::{GiveUpVote, Propose};
 use crate::node::NodeContext;
 use crate::node::api::release;
 use crate::os::clock;
@@ -15,7 +15,6 @@ use surus_pure::cluster::failover::leader_history::missing_rows;
 use surus_pure::cluster::failover::readiness::{CandidateWait, Readiness};
 use surus_pure::cluster::failover::wal_received;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -32,27 +31,17 @@ const EARLY_ASK_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Returns the reason for the rejection.
 pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Report, Problem> {
-    propose_entry(context, command.into()).await
-}
-
-/// Like [`propose`], for any entry.
-pub(crate) async fn propose_entry(
-    context: &Rc<NodeContext>,
-    entry: LogEntry,
-) -> Result<Report, Problem> {
-    let entry = completed(context, entry).await;
-    if let LogEntry::Command(command) = &entry {
-        for row in missing_rows(&context.view().cluster, command) {
-            until_decided(context, row.into()).await?;
-        }
+    let command = completed(context, command).await;
+    for row in missing_rows(&context.view().cluster, &command) {
+        until_decided(context, row).await?;
     }
-    until_decided(context, entry).await
+    until_decided(context, command).await
 }
 
-async fn until_decided(context: &NodeContext, entry: LogEntry) -> Result<Report, Problem> {
+async fn until_decided(context: &NodeContext, command: Command) -> Result<Report, Problem> {
     loop {
         let (reply, answer) = oneshot::channel();
-        context.consensus.do_send(ProposeEntry(entry.clone(), reply));
+        context.consensus.do_send(Propose(command.clone(), reply));
         match tokio::time::timeout(PROPOSE_MAX, answer).await {
             Ok(Ok(Ok(Outcome::Done))) => return Ok(Report::Applied),
             Ok(Ok(Ok(Outcome::Refused(why)))) => return Err(why),
@@ -63,19 +52,13 @@ async fn until_decided(context: &NodeContext, entry: LogEntry) -> Result<Report,
     }
 }
 
-/// Fills in the parts of an entry that only the host knows.
-async fn completed(context: &NodeContext, entry: LogEntry) -> LogEntry {
-    match entry {
-        LogEntry::Command(command) => {
-            let mut command = release::with_cause(context, with_wall_clock(command)).await;
-            if let Command::AddHistory { way, .. } = &mut command {
-                *way = context.view().cluster.timelines.expand(std::mem::take(way));
-            }
-            LogEntry::Command(command)
-        }
-        LogEntry::Cutover(change) => LogEntry::Cutover(Change { at: clock::epoch_s(), ..change }),
-        entry @ LogEntry::EndLease(_) => entry,
+/// Fills in the parts of a command that only the host knows.
+async fn completed(context: &NodeContext, command: Command) -> Command {
+    let mut command = release::with_cause(context, with_wall_clock(command)).await;
+    if let Command::AddHistory { way, .. } = &mut command {
+        *way = context.view().cluster.timelines.expand(std::mem::take(way));
     }
+    command
 }
 
 /// Fills in the command's wall-clock timestamps for operators, because pure code has no clock.
@@ -88,6 +71,7 @@ fn with_wall_clock(command: Command) -> Command {
         Command::InitialiseFailed { epoch, node, reason, .. } => {
             Command::InitialiseFailed { epoch, node, reason, at: clock::wall() }
         }
+        Command::Cutover(change) => Command::Cutover(Change { at: clock::epoch_s(), ..change }),
         other => other,
     }
 }

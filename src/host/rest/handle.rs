@@ -10,7 +10,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::storage::journal::Reader;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Config, Dynamic};
 use surus_pure::consensus::recovery::snapshot_file::SnapshotKey;
@@ -86,12 +85,6 @@ pub enum Request {
     CheckPromotion { reply: oneshot::Sender<Report> },
 }
 
-/// Maximum number of proposals that wait for the node's thread.
-const PROPOSALS_MAX: usize = 64;
-
-/// An entry to propose, and the channel for its outcome.
-pub(crate) type Proposal = (LogEntry, oneshot::Sender<Result<Outcome, Problem>>);
-
 /// What the node reports about its files and its server, for the metrics and for `doctor`.
 #[derive(Clone, Default)]
 pub(crate) struct FileStatus {
@@ -125,8 +118,6 @@ pub struct Handle {
     pub dynamic: watch::Receiver<Arc<Dynamic>>,
     /// Requests to the node. A sender waits while the queue is full.
     pub requests: mpsc::Sender<Request>,
-    /// Closed until [`Handle::open_proposals`] is called.
-    pub(crate) proposals: mpsc::Sender<Proposal>,
     /// The journal of the node's flows, if there is one.
     pub(crate) journal: Reader,
     pub(crate) files: Arc<Mutex<FileStatus>>,
@@ -141,9 +132,8 @@ impl Handle {
         dynamic: watch::Receiver<Arc<Dynamic>>,
         requests: mpsc::Sender<Request>,
     ) -> Handle {
-        let proposals = mpsc::channel(1).0;
         let (journal, files, first_failures) = Default::default();
-        Handle { config, view, local, dynamic, requests, proposals, journal, files, first_failures }
+        Handle { config, view, local, dynamic, requests, journal, files, first_failures }
     }
 
     /// Returns a handle without a node. It shows empty views and accepts no requests.
@@ -162,13 +152,6 @@ impl Handle {
     pub(crate) fn fake(file: &str) -> Handle {
         let config = surus_pure::config::load("surus.yml".as_ref(), file, &Default::default());
         Handle::unconnected(config.expect("the configuration is valid"))
-    }
-
-    /// Creates the channel for proposals, and returns its receiver.
-    pub(crate) fn open_proposals(&mut self) -> mpsc::Receiver<Proposal> {
-        let (sender, receiver) = mpsc::channel(PROPOSALS_MAX);
-        self.proposals = sender;
-        receiver
     }
 
     pub(crate) fn first_failures(&self) -> MutexGuard<'_, FirstFailures> {

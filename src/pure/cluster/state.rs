@@ -29,7 +29,6 @@ pub(crate) mod feature_level;
 mod leadership;
 pub mod lease_end;
 pub(crate) mod legacy;
-pub mod log_entry;
 mod member;
 pub mod nesting;
 pub(crate) mod rollout;
@@ -38,7 +37,7 @@ pub(crate) mod size_limits;
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
 pub use member::{Member, RejectedRemoval};
 
-/// Everything the nodes have agreed on. Changed only by a [`log_entry::LogEntry`]. A new field
+/// Everything the nodes have agreed on. Changed only by a [`command::Command`]. A new field
 /// belongs in [`StateAdditions`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use raft::eraftpb::{ConfChangeType, Entry};
 
 use super::election::ending::Ending;
-use super::event::{ConsensusEvent, DecidedEntry};
+use super::event::ConsensusEvent;
 use super::io::{Outbox, Output};
 use super::peers::gossip::Gossip;
 use super::raft::Raft;
@@ -21,7 +21,6 @@ use crate::cluster::RaftId;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::state::legacy::Applier;
-use crate::cluster::state::log_entry::LogEntry;
 use crate::config::Dynamic;
 
 /// The replicated state and the effective dynamic configuration derived from it.
@@ -156,22 +155,26 @@ impl AppliedState {
         let decoded = decode(bytes).map_err(|error| {
             Unknown::new(format!("entry {} of the Raft log", entry.index), error)
         })?;
-        let StoredProposal { origin, ticket, entry: change } = match decoded {
+        let StoredProposal { origin, ticket, command } = match decoded {
             Decoded::Whole(proposal) => proposal,
             Decoded::TooDeep(proposal) => {
-                self.emit_outcome(out, entry.index, proposal.entry, &Outcome::Refused(too_deep()));
+                self.emit_outcome(
+                    out,
+                    entry.index,
+                    proposal.command,
+                    &Outcome::Refused(too_deep()),
+                );
                 return Ok(Consequence::default());
             }
         };
-        let command = change.command();
-        let creation_failed = matches!(command, Some(Command::InitialiseFailed { .. }));
-        let creates = matches!(command, Some(Command::Initialised { .. }));
-        let grants = origin == own && matches!(command, Some(Command::Grant { .. }));
-        let promotes = matches!(command, Some(Command::PromoteCluster { .. }));
-        let logged = command.cloned().map_or_else(|| change.clone(), LogEntry::Command);
+        let creation_failed = matches!(command, Command::InitialiseFailed { .. });
+        let creates = matches!(command, Command::Initialised { .. });
+        let grants = origin == own && matches!(command, Command::Grant { .. });
+        let promotes = matches!(command, Command::PromoteCluster { .. });
+        let logged = command.without_record().clone();
         let loss = self.cluster.losses.last().cloned();
-        let ending = Ending::of(&self.cluster, &change);
-        let outcome = self.applier.entry(&mut self.cluster, (origin, entry.index), change, bytes);
+        let ending = Ending::of(&self.cluster, &command);
+        let outcome = self.applier.entry(&mut self.cluster, (origin, entry.index), command, bytes);
         if ending.is_some() && outcome == Outcome::Done {
             self.ending = ending;
         }
@@ -195,19 +198,14 @@ impl AppliedState {
         index > self.replayed_to && !self.missed.contains(index)
     }
 
-    fn emit_outcome(&self, out: &mut Outbox, index: u64, entry: LogEntry, outcome: &Outcome) {
-        match (entry, outcome) {
-            _ if index < self.replayed_to => {}
-            _ if index == self.replayed_to => out.emit_event(ConsensusEvent::Replayed { index }),
-            (LogEntry::Command(command), Outcome::Refused(why)) => {
-                let (command, why) = (Box::new(command), why.clone());
-                out.emit_event(ConsensusEvent::Refused { index, command, why });
-            }
-            (LogEntry::Command(command), Outcome::Done) => {
-                out.emit_event(ConsensusEvent::Applied { index, command: Box::new(command) });
-            }
-            (entry, _) => out.emit_decided(DecidedEntry { index, entry, outcome: outcome.clone() }),
-        }
+    fn emit_outcome(&self, out: &mut Outbox, index: u64, command: Command, outcome: &Outcome) {
+        let command = Box::new(command);
+        out.emit_event(match outcome {
+            _ if index < self.replayed_to => return,
+            _ if index == self.replayed_to => ConsensusEvent::Replayed { index },
+            Outcome::Done => ConsensusEvent::Applied { index, command },
+            Outcome::Refused(why) => ConsensusEvent::Refused { index, command, why: why.clone() },
+        });
     }
 
     /// Applies a membership change. Returns true if it makes the node `own` a learner.

@@ -35,7 +35,7 @@ impl Consensus {
     fn repeat_release(&mut self) {
         let ctx = context_of!(self);
         if let Some(command) = self.holder.repeat_release(&ctx, self.release.as_ref()) {
-            self.raft.put_entry(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
+            self.raft.put(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
         }
     }
 
@@ -194,7 +194,7 @@ impl Consensus {
             let timed = arbiter.time(&ctx, &self.gossip);
             let cancels = due.as_ref().and_then(|it| peer_check::cancellation(ctx.cluster, it));
             for command in cancels.into_iter().chain(due).chain(timed) {
-                self.raft.put_entry(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
+                self.raft.put(&ctx, ending::with_record(&ctx, &self.evidence.seen, command));
             }
         }
     }

@@ -9,8 +9,7 @@ use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
-use crate::cluster::state::command::{Command, Outcome};
-use crate::cluster::state::log_entry::LogEntry;
+use crate::cluster::state::command::Command;
 use crate::cluster::state::{FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
@@ -53,7 +52,8 @@ pub enum ConsensusEvent {
     LinkFailed { member: String, successor: String },
     /// All entries that were committed in an earlier daemon run have been applied again.
     Replayed { index: u64 },
-    /// An entry was applied for the first time and changed the state.
+    /// An entry was applied for the first time and changed the state. For an `EndLease`, this event
+    /// and the next one have its inner command.
     Applied { index: u64, command: Box<Command> },
     /// An entry was applied for the first time, and its command was rejected.
     Refused { index: u64, command: Box<Command>, why: Problem },
@@ -132,30 +132,6 @@ impl fmt::Display for ConsensusEvent {
     }
 }
 
-/// An entry that was applied for the first time, and that [`ConsensusEvent`] cannot hold because it
-/// is not a released command.
-#[derive(Clone, Debug, PartialEq)]
-pub struct DecidedEntry {
-    pub index: u64,
-    pub entry: LogEntry,
-    pub outcome: Outcome,
-}
-
-impl fmt::Display for DecidedEntry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let summary = match &self.entry {
-            LogEntry::Command(command) => Summary(command).to_string(),
-            LogEntry::EndLease(recorded) => Summary(&recorded.command).to_string(),
-            LogEntry::Cutover(change) => format!("cutover: {change}"),
-        };
-        let index = self.index;
-        match &self.outcome {
-            Outcome::Done => write!(f, "entry {index} applied: {summary}"),
-            Outcome::Refused(why) => write!(f, "entry {index} ({summary}) was rejected: {why}"),
-        }
-    }
-}
-
 /// Returns true for the steps of a change of primary, which operators read without Raft's details.
 fn changes_primary(command: &Command) -> bool {
     use Command::*;
@@ -180,12 +156,8 @@ impl fmt::Display for Summary<'_> {
             Grant { decision, .. } | NobodyEligible { decision } => {
                 f.write_str(&decision.headline())
             }
-            LeaseOver { reason, .. } => {
-                write!(f, "{}; starting failover", Cause::of_reason(reason).1)
-            }
-            Release { reason, .. } => {
-                write!(f, "the primary released its lease: {}", Cause::of_reason(reason).1)
-            }
+            LeaseOver { reason, .. } => expiry(f, reason),
+            Release { reason, .. } => release(f, reason),
             Retime { epoch, ttl_ms, .. } => write!(f, "ttl of epoch {epoch} is {ttl_ms} ms"),
             EndPause { .. } => {
                 f.write_str("the pause has ended: the leader's guard has a deadline again")
@@ -225,6 +197,8 @@ impl fmt::Display for Summary<'_> {
             }
             DateEvents { at } => write!(f, "membership changed at {at}"),
             Rollout { change } => write!(f, "rolling restart: {change}"),
+            Cutover(change) => write!(f, "cutover: {change}"),
+            EndLease { command, .. } => Summary(command).fmt(f),
             PromoteCluster { order } => promotion(f, order),
             LeaveStandby { .. } => f.write_str("this cluster is now a primary cluster"),
             Demoted { shutdown, .. } => {
@@ -248,6 +222,14 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
         0 => write!(f, "synchronous with {leader}: {standbys}"),
         lacking => write!(f, "synchronous with {leader}: all but {lacking} of {standbys}"),
     }
+}
+
+fn expiry(f: &mut fmt::Formatter<'_>, reason: &str) -> fmt::Result {
+    write!(f, "{}; starting failover", Cause::of_reason(reason).1)
+}
+
+fn release(f: &mut fmt::Formatter<'_>, reason: &str) -> fmt::Result {
+    write!(f, "the primary released its lease: {}", Cause::of_reason(reason).1)
 }
 
 fn comparison(f: &mut fmt::Formatter<'_>, loss: &Loss) -> fmt::Result {

@@ -20,16 +20,10 @@ use crate::cluster::facts::{Derived, Facts};
 use crate::cluster::failover::bounds::lower_bound::is_replaced;
 use crate::cluster::failover::bounds::saved::SavedBounds;
 use crate::cluster::state::Member;
-use crate::cluster::state::command::Outcome;
-use crate::cluster::state::log_entry::LogEntry;
+use crate::cluster::state::command::{Command, Outcome};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::{Problem, problem};
 use crate::shared::Shared;
-
-/// Proposes any entry, as [`Input::Propose`] proposes a released command.
-pub fn propose_entry(core: &mut Consensus, now: Millis, ticket: u64, entry: LogEntry) -> Step {
-    core.step(now, |core| core.propose(ticket, entry))
-}
 
 impl Consensus {
     /// Applies `raft.require_all_partners`. Call this before the first input.
@@ -60,16 +54,12 @@ impl Consensus {
 
     /// Handles one input. The resulting outputs are returned in order by [`Step::persist`].
     pub fn handle(&mut self, now: Millis, input: Input) -> Step {
-        self.step(now, |core| core.dispatch(input))
-    }
-
-    fn step(&mut self, now: Millis, handle: impl FnOnce(&mut Consensus)) -> Step {
         self.clock.now = self.clock.now.max(now);
         self.agreed.missed.record_input(self.clock.now);
         let has_quorum = self.raft.has_quorum(self.clock.now, self.ttl_ms());
         self.continuity.update(self.agreed.cluster(), has_quorum);
         if !self.out.is_halted() {
-            handle(self);
+            self.dispatch(input);
             self.settle();
         }
         self.out.take()
@@ -87,7 +77,7 @@ impl Consensus {
             Input::Peer { from, message } => self.peer_message(from, message),
             Input::Persisted { number } => self.persisted(number),
             Input::Local(facts) => self.local(*facts),
-            Input::Propose { ticket, command } => self.propose(ticket, command.into()),
+            Input::Propose { ticket, command } => self.propose(ticket, command),
             Input::AskMember { id } => self.send(id, PeerMessage::Ask { round: self.clock.now }),
             Input::GiveUpVote { ticket } => self.give_up_vote(ticket),
             Input::MoveArbiter { to } => self.move_arbiter(to),
@@ -192,28 +182,24 @@ impl Consensus {
         self.send_all(messages);
     }
 
-    fn propose(&mut self, ticket: u64, entry: LogEntry) {
-        let entry = match entry {
-            LogEntry::Command(it) => with_record(&context_of!(self), &self.evidence.seen, it),
-            other => other,
-        };
-        if let Some(epoch) = entry.command().and_then(|command| self.holder.relinquish(command)) {
+    fn propose(&mut self, ticket: u64, command: Command) {
+        let command = with_record(&context_of!(self), &self.evidence.seen, command);
+        if let Some(epoch) = self.holder.relinquish(command.without_record()) {
             self.joining.relinquished(&mut self.out, epoch);
         }
-        let release =
-            entry.command().and_then(|it| self.holder.track_release(&context_of!(self), it));
+        let release = self.holder.track_release(&context_of!(self), command.without_record());
         self.release = release.or(self.release.take());
-        if let Err(why) = entry.check_size(self.agreed.cluster()) {
+        if let Err(why) = self.agreed.cluster().check_size(&command) {
             let outcome = Ok(Outcome::Refused(why));
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        if let Err(why) = entry.check_supported(self.agreed.cluster()) {
+        if let Err(why) = self.agreed.cluster().check_command_supported(&command) {
             // A node without the log does not know the members yet, so the proposal is retried.
             let is_final = self.agreed.cluster().members.contains_key(&self.own.id);
             let outcome = if is_final { Ok(Outcome::Refused(why)) } else { Err(why) };
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        let entry = match encode(&StoredProposal { origin: self.own.id, ticket, entry }) {
+        let entry = match encode(&StoredProposal { origin: self.own.id, ticket, command }) {
             Ok(entry) => entry,
             Err(why) => {
                 let outcome = Ok(Outcome::Refused(why));

@@ -8,7 +8,7 @@
 use raft::eraftpb::Message;
 use serde::{Deserialize, Serialize};
 
-use super::event::{ConsensusEvent, DecidedEntry};
+use super::event::ConsensusEvent;
 use super::membership::founding_record::FoundingRecord;
 use super::message::{FoundingStatus, Greeting, PeerMessage};
 use super::raft::entry::LogWrite;
@@ -148,33 +148,11 @@ pub struct Proposal {
 pub struct Step {
     record: Option<Box<FoundingRecord>>,
     outputs: Vec<Output>,
-    decided: Vec<DecidedEntry>,
-}
-
-/// The results of a step whose founding record is durable.
-pub struct Persisted {
-    pub outputs: Vec<Output>,
-    /// The outcomes of the entries that are not released commands, for the daemon's log.
-    pub decided: Vec<DecidedEntry>,
-}
-
-impl Persisted {
-    /// Persists the founding record with `write` if it changed, then returns the step's results.
-    /// This is the only way to obtain them.
-    ///
-    /// # Errors
-    /// Returns the error of `write`, in which case the results are discarded.
-    pub fn persist<E>(
-        step: Step,
-        write: impl FnOnce(FoundingRecord) -> Result<(), E>,
-    ) -> Result<Persisted, E> {
-        step.record.map_or(Ok(()), |record| write(*record))?;
-        Ok(Persisted { outputs: step.outputs, decided: step.decided })
-    }
 }
 
 impl Step {
-    /// Like [`Persisted::persist`], but returns only the outputs.
+    /// Persists the founding record with `write` if it changed, then returns the step's outputs.
+    /// This is the only way to obtain them.
     ///
     /// # Errors
     /// Returns the error of `write`, in which case the outputs are discarded.
@@ -182,7 +160,8 @@ impl Step {
         self,
         write: impl FnOnce(FoundingRecord) -> Result<(), E>,
     ) -> Result<Vec<Output>, E> {
-        Persisted::persist(self, write).map(|persisted| persisted.outputs)
+        self.record.map_or(Ok(()), |record| write(*record))?;
+        Ok(self.outputs)
     }
 }
 
@@ -193,7 +172,6 @@ pub struct Outbox {
     /// A record to persist asynchronously.
     deferred_record: Option<Box<FoundingRecord>>,
     outputs: Vec<Output>,
-    decided: Vec<DecidedEntry>,
     /// The last event passed to the deduplicating method, used to suppress repeats.
     last_repeatable: Option<ConsensusEvent>,
     /// Whether processing has stopped, for example at an entry or snapshot unknown to this version.
@@ -227,10 +205,6 @@ impl Outbox {
         self.push(Output::Event(event));
     }
 
-    pub(super) fn emit_decided(&mut self, entry: DecidedEntry) {
-        self.decided.push(entry);
-    }
-
     /// Emits `event` unless it repeats the previous event passed to this method.
     pub fn emit_event_once(&mut self, event: ConsensusEvent) {
         if self.last_repeatable.as_ref() != Some(&event) {
@@ -253,7 +227,7 @@ impl Outbox {
         if let Some(later) = later {
             outputs.insert(0, later);
         }
-        Step { record, outputs, decided: std::mem::take(&mut self.decided) }
+        Step { record, outputs }
     }
 }
 

@@ -24,7 +24,6 @@ pub mod tick_schedule;
 mod view;
 
 pub use self::raft::reverted::STATE_WENT_BACK;
-pub use input::propose_entry;
 
 use std::collections::BTreeMap;
 

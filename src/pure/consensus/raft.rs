@@ -12,7 +12,6 @@ use raft::eraftpb::{ConfChangeType, Message, MessageType};
 
 use super::context::{Context, Role, TICKS_PER_WAKEUP};
 use crate::cluster::state::command::Command;
-use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
 use encoding::{Encoded, StoredProposal, encode};
@@ -149,23 +148,14 @@ impl Raft {
     /// Proposes a command in this node's name without waiting for a receipt. The caller repeats a
     /// lost proposal. A command that some member could not decode is not proposed.
     pub fn put(&mut self, ctx: &Context, command: Command) {
-        self.put_entry(ctx, command.into());
-    }
-
-    /// Like [`Raft::put`], for any entry.
-    pub(super) fn put_entry(&mut self, ctx: &Context, entry: LogEntry) {
-        if entry.check_supported(ctx.cluster).is_ok() {
-            self.put_proposal(&StoredProposal { origin: ctx.own.id, ticket: 0, entry });
+        if ctx.cluster.check_command_supported(&command).is_ok() {
+            self.put_for(ctx.own.id, command);
         }
     }
 
     /// Proposes in the name of the member `origin`, without waiting for a receipt.
     pub fn put_for(&mut self, origin: RaftId, command: Command) {
-        self.put_proposal(&StoredProposal { origin, ticket: 0, entry: command.into() });
-    }
-
-    fn put_proposal(&mut self, proposal: &StoredProposal) {
-        if let Ok(entry) = encode(proposal) {
+        if let Ok(entry) = encode(&StoredProposal { origin, ticket: 0, command }) {
             self.propose(entry).ok();
         }
     }
@@ -221,7 +211,7 @@ mod tests {
     fn oversized_entry_is_not_proposed() {
         let proposal = |bytes: usize| {
             let command = Command::PatchConfig { patch: "x".repeat(bytes).into() };
-            StoredProposal { origin: 1, ticket: 1, entry: command.into() }
+            StoredProposal { origin: 1, ticket: 1, command }
         };
         let rest = ENTRY_BYTES_MAX - serde_json::to_vec(&proposal(0)).expect("plain data").len();
         assert!(encode(&proposal(rest + 1)).is_err_and(|why| why.says("too large")));

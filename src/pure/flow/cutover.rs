@@ -12,7 +12,7 @@ use crate::cluster::facts::DataDirectory;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::pooler::Drain;
 use crate::cluster::state::Status;
-use crate::cluster::state::log_entry::LogEntry;
+use crate::cluster::state::command::Command;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input, describe_timeout};
 use crate::node::cutover_part::Cue;
@@ -255,7 +255,7 @@ impl Flow for Cutover {
             Activity::GiveUpVote => Operation::GiveUpVote,
             Activity::InspectNode => Operation::InspectNode,
             Activity::RecordChange => self.change.clone().map_or_else(no_part, |change| {
-                Operation::ProposeEntry { entry: LogEntry::Cutover(change) }
+                Operation::Propose { command: Command::Cutover(change) }
             }),
             Activity::CheckRestore => self.step(CutoverWork::CheckRestore),
             Activity::SetAside => self.step(CutoverWork::SetAside),

@@ -14,11 +14,10 @@ use crate::model::network::{Network, addr_of, node_of};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::cluster::state::log_entry::LogEntry;
-use surus_pure::consensus::io::{Input, Output, Persisted, Step};
+use surus_pure::consensus::Consensus;
+use surus_pure::consensus::io::{Input, Output};
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::PeerMessage;
-use surus_pure::consensus::{Consensus, propose_entry};
 use surus_pure::machine::any::Answer;
 use surus_pure::operation::Report;
 use surus_pure::problem::Problem;
@@ -33,39 +32,21 @@ pub fn feed(world: &mut World, at: usize, input: Input) -> bool {
         daemon.leader_heard_at = world.ctx.now;
     }
     let is_report = facts_in(&input).is_some();
-    let is_idle = step(world, at, report, |core, now| core.handle(now, input));
+    let is_idle = step(world, at, report, input);
     if is_report {
         wal_bounds::save(&mut world.hosts[at], &world.ctx);
     }
     is_idle
 }
 
-/// Proposes the entries that the node's daemon has queued. Returns true if there were any.
-pub(crate) fn feed_proposals(world: &mut World, at: usize) -> bool {
-    let Some(daemon) = &mut world.hosts[at].daemon else { return false };
-    let proposals = std::mem::take(&mut daemon.proposals);
-    let has_any = !proposals.is_empty();
-    for (ticket, entry) in proposals {
-        step(world, at, None, |core, now| propose_entry(core, now, ticket, entry));
-    }
-    has_any
-}
-
-fn step(
-    world: &mut World,
-    at: usize,
-    report: Option<LeaderReport>,
-    take: impl FnOnce(&mut Consensus, Millis) -> Step,
-) -> bool {
+fn step(world: &mut World, at: usize, report: Option<LeaderReport>, input: Input) -> bool {
     let local = world.hosts[at].local(&world.ctx);
     let Some(daemon) = &mut world.hosts[at].daemon else { return true };
     let lease_state = operator_overrides::lease_state(&daemon.core);
     let before = checked_state(&daemon.core);
-    let step = take(&mut daemon.core, local);
+    let step = daemon.core.handle(local, input);
     let is_same = checked_state(&daemon.core) == before;
-    let Ok(Persisted { outputs, decided }) =
-        Persisted::persist(step, |record| write_founding_record(world, at, record));
-    decided.iter().for_each(|entry| world.ctx.log(at, &entry.to_string()));
+    let Ok(outputs) = step.persist(|record| write_founding_record(world, at, record));
     operator_overrides::record(world, lease_state, &outputs);
     if let (Some(daemon), Some(report)) = (&mut world.hosts[at].daemon, report) {
         daemon.record_leader_position(report.leader.epoch, report.leader.at);
@@ -102,14 +83,9 @@ fn is_harmless(hosts: &[Host], output: &Output) -> bool {
 
 /// Proposes a command on this node on behalf of the operator.
 pub fn propose(world: &mut World, at: usize, command: Command) {
-    request(world, at, command.into());
-}
-
-/// Like [`propose`], for any entry.
-pub fn request(world: &mut World, at: usize, entry: LogEntry) {
     world.checks.calm.disturbed_at = world.ctx.now;
     let ticket = world.ctx.next_serial();
-    step(world, at, None, |core, now| propose_entry(core, now, ticket, entry));
+    step(world, at, None, Input::Propose { ticket, command });
 }
 
 /// Connects daemons that can reach each other, and disconnects unreachable ones after a delay.

@@ -1,13 +1,15 @@
 //! Gives a node its part in a cutover, and does the leader's work for it.
 use crate::model::cutover::UPGRADED;
 use surus_pure::cluster::cutover::{Change, Stage, Step};
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::Command;
+use surus_pure::consensus::io::Input;
 use surus_pure::node::cutover_files::{Action, Goal};
 use surus_pure::node::cutover_part::Cue;
 use surus_pure::node::situation::Situation;
 
 use crate::check::Checks;
 use crate::engine::context::Context;
+use crate::engine::event::DaemonEvent;
 use crate::model::host::Host;
 
 pub(super) fn cue(host: &Host, situation: &Situation, ctx: &Context) -> Option<Cue> {
@@ -33,7 +35,7 @@ pub(super) fn delete_leftovers(host: &mut Host, checks: &mut Checks) {
 
 /// Reports the leader's work as done, because a simulated restore reads no archive, and there are
 /// no callbacks.
-pub(super) fn do_duties(host: &mut Host) {
+pub(super) fn do_duties(host: &Host, ctx: &mut Context) {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let record = core.and_then(|core| core.cluster().cutover());
     let Some(record) = record.filter(|_| host.postgres.accepts_writes()) else { return };
@@ -48,7 +50,6 @@ pub(super) fn do_duties(host: &mut Host) {
         }
         _ => return,
     };
-    if let Some(daemon) = &mut host.daemon {
-        daemon.proposals.push((0, LogEntry::Cutover(change)));
-    }
+    let input = Box::new(Input::Propose { ticket: 0, command: Command::Cutover(change) });
+    ctx.for_daemon(host.at, 0, DaemonEvent::Input(input));
 }

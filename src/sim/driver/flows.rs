@@ -108,7 +108,7 @@ impl FlowDriver<'_> {
             daemon.notify_is_due = false;
             daemon.retries.observe_poll(daemon.published.as_ref().and_then(|it| it.sql.as_ref()));
         }
-        cutover::do_duties(self.host);
+        cutover::do_duties(self.host, self.ctx);
         cutover::delete_leftovers(self.host, self.checks);
         let Some(basis) = situation::basis(self.host, self.ctx) else { return true };
         let Some(daemon) = &self.host.daemon else { return true };

@@ -48,7 +48,7 @@ impl World {
             Event::Daemon { node, what, .. } => {
                 let is_idle = handle_daemon_event(self, node, what);
                 let is_fenced = supervision::finish_event(self, node);
-                return !consensus::feed_proposals(self, node) && is_idle && !is_fenced;
+                return is_idle && !is_fenced;
             }
             Event::Host { node, what } => handle_host_event(self, node, what),
             Event::Connections => {

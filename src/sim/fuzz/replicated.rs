@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::bytes::Bytes;
-use surus_pure::cluster::state::command::Outcome;
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::{ClusterState, DECISIONS_MAX};
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{Genesis, PeerMessage};
@@ -18,16 +17,16 @@ pub fn state(bytes: &[u8]) {
     let mut index = state.applied.min(1 << 40);
     while !pieces.is_empty() {
         let piece = pieces.piece();
-        let proposal = serde_json::from_slice::<StoredProposal>(piece).map(|p| p.entry);
-        let entry = proposal.or_else(|_| serde_json::from_slice::<LogEntry>(piece));
+        let proposal = serde_json::from_slice::<StoredProposal>(piece).map(|p| p.command);
+        let entry = proposal.or_else(|_| serde_json::from_slice::<Command>(piece));
         let Ok(entry) = entry else {
             parse_other_formats(piece);
             continue;
         };
         index += 1;
         let before = state.epoch;
-        let outcome = entry.clone().apply(&mut state, index);
-        assert_eq!(entry.apply(&mut twin, index), outcome, "every node returns the same outcome");
+        let outcome = state.apply(index, entry.clone());
+        assert_eq!(twin.apply(index, entry), outcome, "every node returns the same outcome");
         assert_eq!(state, twin, "every node has the same state");
         assert!(state.epoch >= before, "the epoch never decreases");
         if let Outcome::Refused(why) = outcome {

@@ -1,6 +1,6 @@
 //! The simulated operator's requests for a restore or a major upgrade.
 use surus_pure::cluster::cutover::{Change, Job, Restore, Step, Target, TargetKind, Upgrade};
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::Command;
 
 use crate::driver::consensus;
 use crate::engine::world::World;
@@ -37,5 +37,5 @@ pub fn request(world: &mut World, step: Step) {
     let Some(at) = world.arbiter() else { return };
     let cluster = world.hosts[at].daemon.as_ref().map(|daemon| daemon.core.cluster());
     let version = cluster.and_then(|it| it.cutover()).map_or(0, |record| record.version);
-    consensus::request(world, at, LogEntry::Cutover(Change::new(version, step)));
+    consensus::propose(world, at, Command::Cutover(Change::new(version, step)));
 }

@@ -16,7 +16,6 @@ use surus_pure::cluster::progress;
 use surus_pure::cluster::rewind::Retries;
 use surus_pure::cluster::slots::Orphans;
 use surus_pure::cluster::standby_cluster::peer::PeerState;
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
@@ -189,9 +188,6 @@ pub struct Daemon {
     pub(crate) advanced_at: Option<Millis>,
     /// The real time in ms at which the `node` flow last changed its state, or 0.
     pub(crate) node_moved_at: Millis,
-    /// Entries to propose after the current event, with their tickets. A `DaemonEvent` can hold
-    /// only a released command.
-    pub(crate) proposals: Vec<(u64, LogEntry)>,
 }
 
 /// The first report of a second primary.
@@ -257,7 +253,6 @@ impl Daemon {
             leader_heard_at: 0,
             advanced_at: None,
             node_moved_at: 0,
-            proposals: Vec::new(),
         }
     }
 

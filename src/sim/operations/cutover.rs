@@ -3,7 +3,7 @@ mod files;
 
 use surus_pure::cluster::cutover::reserve::{Unused, is_parkable};
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::node::cutover_role::is_isolated;
 use surus_pure::operation::Assignment;
@@ -55,7 +55,9 @@ pub(super) fn intercept(
             None
         }
         (
-            Operation::Cutover { .. } | Operation::ProposeEntry { .. } | Operation::WriteBuffers,
+            Operation::Cutover { .. }
+            | Operation::Propose { command: Command::Cutover(_) }
+            | Operation::WriteBuffers,
             _,
         ) => None,
         (operation, Some((part, Job::Restore(job)))) => {
@@ -214,12 +216,9 @@ pub(super) fn perform(
         }
     };
     match result {
-        Some(step) => propose::propose_entry(
-            world,
-            at,
-            work,
-            LogEntry::Cutover(Change::new(part.version, step)),
-        ),
+        Some(step) => {
+            propose::propose(world, at, work, Command::Cutover(Change::new(part.version, step)))
+        }
         None => Progress::failed("the data directory does not contain the expected cluster"),
     }
 }

@@ -142,7 +142,7 @@ fn step_failure(host: &mut Host, work: &Work, ctx: &Context) -> Progress {
 }
 
 fn is_proposal(work: &Work) -> bool {
-    matches!(work.operation, Some(Operation::Propose { .. } | Operation::ProposeEntry { .. }))
+    matches!(work.operation, Some(Operation::Propose { .. }))
 }
 
 fn poll(world: &mut World, at: usize, work: &mut Work) -> Progress {
@@ -216,7 +216,6 @@ fn perform(world: &mut World, at: usize, work: &mut Work, operation: Operation) 
         }
         Operation::SetSynchronousStandbyNames { value } => sync::set_names(world, at, work, &value),
         Operation::LeaveSynchronousSet => sync::leave_set(host, ctx),
-        Operation::ProposeEntry { entry } => propose::propose_entry(world, at, work, entry),
         Operation::Cutover { step, assignment } => {
             cutover::perform(world, at, work, step, &assignment)
         }

@@ -11,7 +11,6 @@ use surus_pure::cluster::RaftId;
 use surus_pure::cluster::failover::readiness::Readiness;
 use surus_pure::cluster::failover::wal_received::receiver;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::{Input, PROPOSE_MS_MAX};
 use surus_pure::operation::Report;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -29,18 +28,6 @@ pub fn propose(world: &mut World, at: usize, work: &mut Work, mut command: Comma
     world.checks.record("I-SW", finding);
     let input = Box::new(Input::Propose { ticket, command });
     world.ctx.for_daemon(at, 0, DaemonEvent::Input(input));
-    Again(PROPOSE_MS_MAX)
-}
-
-/// Like [`propose`], for any entry.
-pub fn propose_entry(world: &mut World, at: usize, work: &mut Work, entry: LogEntry) -> Progress {
-    if let LogEntry::Command(command) = entry {
-        return propose(world, at, work, command);
-    }
-    let ticket = *work.ticket.get_or_insert(work.token);
-    if let Some(daemon) = &mut world.hosts[at].daemon {
-        daemon.proposals.push((ticket, entry));
-    }
     Again(PROPOSE_MS_MAX)
 }
 

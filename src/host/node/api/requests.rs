@@ -1,5 +1,5 @@
 //! Handles the operator's requests, which mostly come from the REST API.
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use actix::Addr;
@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::consensus::key_rotation::Rekey;
 use crate::consensus::snapshot_key::GenerateSnapshotKey;
-use crate::consensus::{Consensus, PromiseOverRest, ProposeEntry};
+use crate::consensus::{Consensus, PromiseOverRest, Propose};
 use crate::node::NodeContext;
 use crate::node::api::reload;
 use crate::node::config_files;
@@ -17,10 +17,9 @@ use crate::node::provision::preflight;
 use crate::node::standby_cluster::remote_monitor;
 use crate::node::task::{Scope, detach, during};
 use crate::os::clock;
-use crate::rest::handle::{Proposal, Request, propose_wait_ms};
+use crate::rest::handle::{Request, propose_wait_ms};
 use surus_pure::cluster::state::FailoverRequest;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::consensus::io::Input;
 use surus_pure::doctor::preflight::{Action, Report};
 use surus_pure::dump;
@@ -46,9 +45,7 @@ pub async fn serve_requests(context: Rc<NodeContext>, mut requests: mpsc::Receiv
 
 async fn answer(context: &Rc<NodeContext>, request: Request) {
     match request {
-        Request::Propose { command, reply } => {
-            propose(context, (normalized(command).into(), reply))
-        }
+        Request::Propose { command, reply } => propose(context, normalized(command), reply),
         Request::Vet { change, reply } => {
             let context = context.clone();
             detach(async move {
@@ -131,21 +128,14 @@ fn schedule_restart(context: &Rc<NodeContext>, schedule: Option<Value>) -> bool 
     true
 }
 
-/// Proposes the entries that the REST API sends. The context owns the sender, so a strong reference
-/// would keep both alive.
-pub(crate) async fn serve_proposals(
-    context: Weak<NodeContext>,
-    mut proposals: mpsc::Receiver<Proposal>,
+fn propose(
+    context: &NodeContext,
+    command: Command,
+    reply: oneshot::Sender<Result<Outcome, Problem>>,
 ) {
-    while let Some((proposal, context)) = proposals.recv().await.zip(context.upgrade()) {
-        propose(&context, proposal);
-    }
-}
-
-fn propose(context: &NodeContext, (entry, reply): Proposal) {
     let (consensus, limit) = (context.consensus.clone(), propose_max(context));
     detach(async move {
-        let decided = propose_until_decided(&consensus, entry);
+        let decided = propose_until_decided(&consensus, command);
         let outcome = match tokio::time::timeout(limit, decided).await {
             Ok(outcome) => outcome,
             Err(_) => Err("no quorum: the change was not committed in time".into()),
@@ -159,15 +149,15 @@ fn propose_max(context: &NodeContext) -> Duration {
     Duration::from_millis(propose_wait_ms(&context.dynamic()))
 }
 
-/// Proposes `entry` until there is an outcome. A receipt with an error means that the entry was
+/// Proposes `command` until there is an outcome. A receipt with an error means that the entry was
 /// not proposed or was lost, because the arbiter is changing; a new arbiter is elected shortly.
 async fn propose_until_decided(
     consensus: &Addr<Consensus>,
-    entry: LogEntry,
+    command: Command,
 ) -> Result<Outcome, Problem> {
     loop {
         let (sender, answer) = oneshot::channel();
-        consensus.do_send(ProposeEntry(entry.clone(), sender));
+        consensus.do_send(Propose(command.clone(), sender));
         match answer.await {
             Ok(Ok(outcome)) => return Ok(outcome),
             Ok(Err(why)) => tracing::debug!(%why, "retrying the proposal"),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::cutover::{Change, Cutover, Job, Restore, Stage, Step, Upgrade};
 use surus_pure::cluster::progress::{self, Measure};
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -15,7 +15,7 @@ use crate::config::bin_dir::bin_dir_of;
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Scope, Task, during};
 use crate::operations::cutover::directories::arrange;
-use crate::operations::propose::propose_entry;
+use crate::operations::propose::propose;
 use crate::os::clock;
 use crate::postgres::client::session::{Session, literal};
 use crate::postgres::upgrade::{NewCluster, new_suffix};
@@ -79,7 +79,7 @@ impl Task for CutoverDuties {
             return Ok(());
         };
         // If the record has changed, the next round acts on the new version.
-        let recorded = propose_entry(context, LogEntry::Cutover(change)).await;
+        let recorded = propose(context, Command::Cutover(change)).await;
         self.backoff.record(clock::now(), DELAYS, &recorded);
         Ok(())
     }

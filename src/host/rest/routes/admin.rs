@@ -2,7 +2,6 @@
 use std::time::Duration;
 
 use actix_web::HttpMessage;
-use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -18,7 +17,6 @@ use crate::rest::reply::Reply;
 use crate::rest::snapshot;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::config_patch::difference;
-use surus_pure::cluster::state::log_entry::LogEntry;
 use surus_pure::config::RestRole;
 use surus_pure::config::dynamic::default_ttl;
 use surus_pure::config::public;
@@ -50,28 +48,7 @@ pub async fn send_request<T>(
 
 /// Proposes a command to the Raft log and waits until a majority has committed it.
 pub async fn propose(handle: &Handle, command: Command) -> Result<Outcome, Problem> {
-    await_outcome(handle, send_request(handle, |reply| Request::Propose { command, reply })).await
-}
-
-/// Like [`propose`], for any entry.
-pub(super) async fn propose_entry(handle: &Handle, entry: LogEntry) -> Result<Outcome, Problem> {
-    if handle.proposals.is_closed() {
-        // Without this channel, the node receives the entry as a command.
-        let command = serde_json::to_value(&entry).and_then(|it| Deserialize::deserialize(&it));
-        return propose(handle, command.map_err(|error| error.to_string())?).await;
-    }
-    let requested = async {
-        let (reply, answer) = oneshot::channel();
-        handle.proposals.send((entry, reply)).await.map_err(|_| STOPPING)?;
-        answer.await.map_err(|_| STOPPING)?
-    };
-    await_outcome(handle, requested).await
-}
-
-async fn await_outcome(
-    handle: &Handle,
-    requested: impl Future<Output = Result<Outcome, Problem>>,
-) -> Result<Outcome, Problem> {
+    let requested = send_request(handle, |reply| Request::Propose { command, reply });
     let wait_ms = propose_wait_ms(&handle.dynamic.borrow());
     match timeout(Duration::from_millis(wait_ms), requested).await {
         Ok(answer) => answer,

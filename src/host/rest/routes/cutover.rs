@@ -4,12 +4,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::json;
 use surus_pure::cluster::cutover::Change;
-use surus_pure::cluster::state::command::Outcome;
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::patroni::admin::cutover::losses::{self, Inventory};
 use surus_pure::patroni::admin::{cutover, fields};
 
-use super::admin::propose_entry;
+use super::admin::propose;
 use super::time_zone;
 use crate::config::bin_dir::bin_dir_of;
 use crate::config::local_member::server_of;
@@ -45,7 +44,7 @@ pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
         }
         Ok((plan, Some(change))) => (plan, Change { at: clock::epoch_s(), ..change }),
     };
-    match propose_entry(handle, LogEntry::Cutover(change)).await {
+    match propose(handle, Command::Cutover(change)).await {
         Ok(Outcome::Done) => Reply::json(202, &json!(plan)),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),

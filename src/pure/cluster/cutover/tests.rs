@@ -6,7 +6,6 @@ use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::{Command, Outcome};
-use crate::cluster::state::log_entry::LogEntry;
 use crate::cluster::state::{ClusterState, Initialize, Lease, Member, Pause, Purpose, Sync};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
@@ -28,9 +27,9 @@ pub(crate) fn three(config: Value) -> ClusterState {
     }
 }
 
-pub(crate) fn propose(state: &mut ClusterState, entry: LogEntry) -> String {
+pub(crate) fn propose(state: &mut ClusterState, command: Command) -> String {
     let index = state.applied + 1;
-    match entry.apply(state, index) {
+    match state.apply(index, command) {
         Outcome::Done => String::new(),
         Outcome::Refused(why) => why.into(),
     }
@@ -39,7 +38,7 @@ pub(crate) fn propose(state: &mut ClusterState, entry: LogEntry) -> String {
 /// Proposes a step under the current version, and returns the reason for its refusal.
 fn attempt(state: &mut ClusterState, step: Step) -> String {
     let version = state.cutover().map_or(0, |it| it.version);
-    propose(state, LogEntry::Cutover(Change::new(version, step)))
+    propose(state, Command::Cutover(Change::new(version, step)))
 }
 
 #[track_caller]
@@ -143,11 +142,11 @@ fn outdated_member_restores_only_without_leader_and_with_extended_change() {
     let Step::Start { job, .. } = start() else { panic!("another step") };
     let version = state.cutover().expect("a record").version;
     let change = Change::new(version, Step::Start { job, member: "n3".into() });
-    let extended = LogEntry::Cutover(Change { extended: true, ..change.clone() });
+    let extended = Command::Cutover(Change { extended: true, ..change.clone() });
     assert!(propose(&mut state, extended.clone()).contains("wait until it streams"));
     state.lease = None;
-    assert!(propose(&mut state, LogEntry::Cutover(change)).contains("before the last cutover"));
-    assert!(extended.check_supported(&state).is_err_and(|why| why.says("0.6.0")));
+    assert!(propose(&mut state, Command::Cutover(change)).contains("before the last cutover"));
+    assert!(state.check_command_supported(&extended).is_err_and(|why| why.says("0.6.0")));
     assert_eq!(propose(&mut state, extended), "");
 }
 
@@ -157,7 +156,7 @@ fn only_extended_switch_is_listed() {
     assert_eq!((after(7).cutover_history(), &*after(7).feature_level()), (&[][..], "0.5.0"));
     let (mut state, [.., switch]) = (after(6), restore_steps());
     let change = Change::new(state.cutover().expect("a record").version, switch);
-    assert_eq!(propose(&mut state, LogEntry::Cutover(Change { extended: true, ..change })), "");
+    assert_eq!(propose(&mut state, Command::Cutover(Change { extended: true, ..change })), "");
     let [listed] = state.cutover_history() else { panic!("one switch") };
     assert_eq!((listed.left, listed.restored, listed.first, listed.switches), (1, 2, 3, 1));
     assert_eq!(state.feature_level(), "0.6.0");
@@ -196,7 +195,7 @@ fn undo_invalidates_only_slots_that_may_have_read_abandoned_commits() {
 fn members_of_earlier_version_block_request() {
     let mut state = three(json!({}));
     state.members.get_mut(&3).expect("a member").version = "0.4.0".into();
-    let refusal = LogEntry::Cutover(Change::new(0, start())).check_supported(&state);
+    let refusal = state.check_command_supported(&Command::Cutover(Change::new(0, start())));
     assert!(refusal.is_err_and(|why| why.to_string().contains("n3")));
     assert_eq!(after(1).feature_level(), "0.5.0");
 }
@@ -204,12 +203,9 @@ fn members_of_earlier_version_block_request() {
 #[test]
 fn entry_and_record_keep_their_stored_form() {
     let text = r#"{"Cutover":{"version":4,"at":0,"step":{"released":{"copy":9}}}}"#;
-    let entry = LogEntry::Cutover(Change::new(4, Step::Released { copy: 9 }));
+    let entry = Command::Cutover(Change::new(4, Step::Released { copy: 9 }));
     assert_eq!(serde_json::to_string(&entry).expect("serializable"), text);
-    assert_eq!(serde_json::from_str::<LogEntry>(text).expect("readable"), entry);
-    let released: Command = serde_json::from_str(text).expect("readable as in 0.5.0");
-    assert_eq!(serde_json::to_string(&released).expect("serializable"), text);
-    assert_eq!(LogEntry::from(released), entry);
+    assert_eq!(serde_json::from_str::<Command>(text).expect("readable"), entry);
     let state = after(7);
     let stored = serde_json::to_value(&state).expect("serializable");
     assert_eq!(stored["timelines"]["cutover"]["stage"], "switched");

@@ -1,11 +1,11 @@
-//! Applies log entries to the replicated state. Application is total and deterministic, and each
-//! entry checks its preconditions.
+//! Applies commands to the replicated state. Application is total and deterministic, and each
+//! command checks its preconditions.
 use serde_json::Value;
 
 use super::additions::StateAdditions;
 use super::command::{Command, Outcome};
 use super::config_patch::merge;
-use super::log_entry::{LogEntry, RecordedEnd};
+use super::lease_end::LeaseEnd;
 use super::{
     ClusterState, DECISIONS_MAX, Decision, HistoryRow, Initialize, InitializeFailure, Lease,
     Purpose, Status,
@@ -24,38 +24,22 @@ const OUTDATED_GRANT: &str = "the configuration has changed since the candidates
 const OBSOLETE_EXPIRY: &str =
     "the cluster is paused, or has been paused since the lease was found to be expired";
 
-impl LogEntry {
-    /// Applies this entry, which was committed at `index`.
-    pub fn apply(self, cluster: &mut ClusterState, index: u64) -> Outcome {
-        cluster.applied = index;
-        match self {
-            LogEntry::Command(command) => cluster.apply_command(index, command),
-            LogEntry::Cutover(change) => cluster.change_cutover(index, change),
-            LogEntry::EndLease(recorded) => cluster.end_recorded_lease(index, recorded),
-        }
-    }
-
-    /// Applies this entry if the member `origin` may propose it. Facts that only the lease holder
-    /// knows are accepted only from the holder, and a member's description only from that member
-    /// (SEC-9).
-    pub fn apply_of(self, cluster: &mut ClusterState, origin: RaftId, index: u64) -> Outcome {
-        let is_authorized = match &self {
-            LogEntry::Command(command) => cluster.may_propose(origin, command),
-            LogEntry::Cutover(change) => cluster.may_propose_cutover(origin, &change.step),
-            LogEntry::EndLease(recorded) => cluster.may_propose(origin, &recorded.command),
-        };
-        if is_authorized {
-            return self.apply(cluster, index);
-        }
-        cluster.applied = index;
-        Outcome::refused(format!("{origin:016x} is not authorized to propose this command"))
-    }
-}
-
 impl ClusterState {
     /// Applies one command that was committed at `index`.
     pub fn apply(&mut self, index: u64, command: Command) -> Outcome {
-        LogEntry::from(command).apply(self, index)
+        self.applied = index;
+        self.apply_command(index, command)
+    }
+
+    /// Applies a command if the member `origin` may propose it. Facts that only the lease holder
+    /// knows are accepted only from the holder, and a member's description only from that member
+    /// (SEC-9).
+    pub fn apply_of(&mut self, origin: RaftId, index: u64, command: Command) -> Outcome {
+        if self.may_propose(origin, &command) {
+            return self.apply(index, command);
+        }
+        self.applied = index;
+        Outcome::refused(format!("{origin:016x} is not authorized to propose this command"))
     }
 
     fn apply_command(&mut self, index: u64, command: Command) -> Outcome {
@@ -95,10 +79,7 @@ impl ClusterState {
             Command::InitialiseFailed { epoch, node, reason, at } => {
                 self.initialise_failed(epoch, node, reason, at)
             }
-            Command::NobodyEligible { decision } => {
-                self.record_decision(decision);
-                Outcome::Done
-            }
+            Command::NobodyEligible { decision } => self.nobody_eligible(decision),
             Command::SetConfig { value, expected } => self.set_config(index, value, expected),
             Command::PatchConfig { patch } => self.patch_config(index, patch),
             Command::SetFailover { request } => self.set_failover(request),
@@ -126,16 +107,17 @@ impl ClusterState {
                 self.leave_standby((index, epoch), timeline, config_version)
             }
             Command::Demoted { epoch, shutdown } => self.demoted(epoch, shutdown),
+            Command::Cutover(change) => self.change_cutover(index, change),
+            Command::EndLease { command, end } => self.end_recorded_lease(index, *command, end),
         }
     }
 
-    fn end_recorded_lease(&mut self, index: u64, recorded: RecordedEnd) -> Outcome {
-        let RecordedEnd { command, end } = recorded;
+    fn end_recorded_lease(&mut self, index: u64, command: Command, end: LeaseEnd) -> Outcome {
         let outcome = match command {
             Command::LeaseOver { epoch, .. } | Command::Release { epoch, .. }
                 if epoch == end.epoch =>
             {
-                self.apply_command(index, command)
+                self.apply(index, command)
             }
             _ => Outcome::refused("the command does not end the lease that its record describes"),
         };
@@ -145,9 +127,9 @@ impl ClusterState {
         outcome
     }
 
-    /// Applies a command that member `origin` proposed, if that member may propose it.
-    pub fn apply_of(&mut self, origin: RaftId, index: u64, command: Command) -> Outcome {
-        LogEntry::from(command).apply_of(self, origin, index)
+    fn nobody_eligible(&mut self, decision: Decision) -> Outcome {
+        self.record_decision(decision);
+        Outcome::Done
     }
 
     fn may_propose_cutover(&self, origin: RaftId, step: &Step) -> bool {
@@ -163,6 +145,8 @@ impl ClusterState {
     fn may_propose(&self, origin: RaftId, command: &Command) -> bool {
         match command {
             Command::SetMember { id, .. } => *id == origin,
+            Command::Cutover(change) => self.may_propose_cutover(origin, &change.step),
+            Command::EndLease { command, .. } => self.may_propose(origin, command),
             Command::NoteEvent { event } => {
                 let contacted_member =
                     event.operator.as_ref().map(|operator| operator.member.as_str());

@@ -1,23 +1,26 @@
-//! The released commands that change the replicated state. [`Command`] cannot get a variant or a
-//! field, so a new kind of change is a variant of [`LogEntry`](super::log_entry::LogEntry).
+//! Defines [`Command`], which lists everything that the Raft log can do to the replicated state.
+//!
+//! The names of the variants and fields are stored in the log, and must not change.
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::events::Event;
+use super::lease_end::LeaseEnd;
 use super::{CopyId, Decision, FailoverRequest, HistoryRow, Member, Order, Purpose, Status, Sync};
-use crate::cluster::RaftId;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::membership::tokens::IssuedToken;
 use crate::cluster::state::rollout::Change;
+use crate::cluster::{RaftId, cutover};
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::Problem;
 
-/// A proposal. It carries its expectations about the state, so repeating it is harmless.
+/// A proposed change of the replicated state. It carries its expectations about the state, so
+/// repeating it is harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub enum Command {
@@ -262,6 +265,25 @@ pub enum Command {
         /// The end of that leader's WAL.
         shutdown: Status,
     },
+    /// Starts, advances or ends a restore or major upgrade.
+    Cutover(cutover::Change),
+    /// Ends a lease, and stores how it ended.
+    EndLease {
+        /// A `LeaseOver` or a `Release`.
+        command: Box<Command>,
+        /// The record to store if that command succeeds.
+        end: LeaseEnd,
+    },
+}
+
+impl Command {
+    /// Returns the inner command of an `EndLease`, and any other command unchanged.
+    pub fn without_record(&self) -> &Command {
+        match self {
+            Command::EndLease { command, .. } => command,
+            other => other,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

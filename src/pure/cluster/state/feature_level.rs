@@ -2,7 +2,6 @@
 //! not understand, so no command is proposed until every member supports it (CON-21, CON-22).
 use super::additions::StateAdditions;
 use super::command::Command;
-use super::log_entry::LogEntry;
 use super::{ClusterState, Member};
 use crate::cluster::RaftId;
 use crate::problem::{Problem, problem};
@@ -39,22 +38,6 @@ const EXTENDED_CUTOVERS: Version = [0, 6, 0];
 /// The first version that reads the record of how a lease ended.
 const LEASE_ENDS: Version = [0, 7, 0];
 
-impl LogEntry {
-    /// Checks that every member can read this entry. An entry that gets a new field needs that
-    /// field's version while the field is set.
-    ///
-    /// # Errors
-    /// Returns an error that names a member that would stop at the entry.
-    pub fn check_supported(&self, cluster: &ClusterState) -> Result<(), Problem> {
-        match self {
-            LogEntry::Command(command) => cluster.check_command_supported(command),
-            LogEntry::Cutover(change) if change.extended => cluster.check_extended_cutovers(),
-            LogEntry::Cutover(_) => cluster.check_feature_enabled(CUTOVERS),
-            LogEntry::EndLease(_) => cluster.check_lease_ends(),
-        }
-    }
-}
-
 impl StateAdditions {
     /// Returns the first version that can read the fields that are set, or `None` if none is set.
     fn since(&self) -> Option<Version> {
@@ -66,7 +49,8 @@ impl StateAdditions {
 }
 
 impl Command {
-    /// Returns the first version that can read this command, or `None` if all can.
+    /// Returns the first version that can read this command, or `None` if all can. A command that
+    /// gets a new field needs that field's version while the field is set.
     fn since(&self) -> Option<Version> {
         match self {
             Command::SetMember { member, .. } => member.key.map(|_| KEYS),
@@ -75,6 +59,9 @@ impl Command {
             Command::SetDrainedSwitchover { .. } => Some(POOLERS),
             Command::ReplaceLeader { .. } => Some(REPLACEMENTS),
             Command::Rollout { .. } => Some(ROLLOUTS),
+            Command::Cutover(change) if change.extended => Some(EXTENDED_CUTOVERS),
+            Command::Cutover(_) => Some(CUTOVERS),
+            Command::EndLease { .. } => Some(LEASE_ENDS),
             Command::NoteLoss { .. }
             | Command::NoteDeadVoter { .. }
             | Command::NoteEvent { .. }

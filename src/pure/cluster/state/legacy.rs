@@ -13,7 +13,6 @@
 mod rules;
 
 use super::command::{Command, Outcome};
-use super::log_entry::LogEntry;
 use super::{ClusterState, HistoryRow, Member};
 use crate::cluster::RaftId;
 use crate::cluster::membership::node_key::NodeKey;
@@ -36,23 +35,21 @@ pub(crate) struct Applier {
 }
 
 impl Applier {
-    /// Applies `entry`, which was decoded from `json`.
+    /// Applies `command`, which was decoded from `json`.
     pub(crate) fn entry(
         &mut self,
         cluster: &mut ClusterState,
         (origin, index): (RaftId, u64),
-        entry: LogEntry,
+        command: Command,
         json: &[u8],
     ) -> Outcome {
         let Some(other) = self.other_state(cluster) else {
-            return apply_current(cluster, (origin, index), entry);
+            return apply_current(cluster, (origin, index), command);
         };
-        entry.clone().apply_of(other, origin, index);
-        let outcome = match entry {
-            LogEntry::Command(command) if rules::is_legacy(&command, json) => {
-                rules::apply(cluster, (origin, index), command)
-            }
-            entry => apply_current(cluster, (origin, index), entry),
+        other.apply_of(origin, index, command.clone());
+        let outcome = match rules::is_legacy(&command, json) {
+            true => rules::apply(cluster, (origin, index), command),
+            false => apply_current(cluster, (origin, index), command),
         };
         self.choose_state(cluster);
         outcome
@@ -126,15 +123,15 @@ fn has_member_of_0_2(cluster: &ClusterState) -> bool {
 fn apply_current(
     cluster: &mut ClusterState,
     (origin, index): (RaftId, u64),
-    entry: LogEntry,
+    command: Command,
 ) -> Outcome {
-    let mut rows = match entry.command() {
-        Some(Command::AddHistory { row, .. }) if !has_member_of_0_2(cluster) => {
+    let mut rows = match &command {
+        Command::AddHistory { row, .. } if !has_member_of_0_2(cluster) => {
             legacy_rows(cluster, row.timeline)
         }
         _ => Vec::new(),
     };
-    let outcome = entry.apply_of(cluster, origin, index);
+    let outcome = cluster.apply_of(origin, index, command);
     rows.retain(|row| cluster.history.iter().all(|kept| kept.timeline != row.timeline));
     if !rows.is_empty() {
         cluster.history.splice(..0, rows);

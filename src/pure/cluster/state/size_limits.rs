@@ -9,24 +9,12 @@ use serde_json::Value;
 
 use super::command::Command;
 use super::config_patch::merge;
-use super::log_entry::LogEntry;
 use super::{ClusterState, MEMBERS_MAX, Member};
 pub(crate) use crate::config::dynamic::CONFIG_BYTES_MAX;
 use crate::problem::{Problem, problem};
 
 /// Maximum total size of all member descriptions, in bytes of JSON.
 const MEMBERS_BYTES_MAX: usize = 1 << 20;
-
-impl LogEntry {
-    /// Checks that this entry keeps the state within the size limits.
-    pub(crate) fn check_size(&self, cluster: &ClusterState) -> Result<(), Problem> {
-        match self {
-            LogEntry::Command(command) => cluster.check_size(command),
-            // The state has one record, and the size of one entry is limited.
-            LogEntry::Cutover(_) | LogEntry::EndLease(_) => Ok(()),
-        }
-    }
-}
 
 impl ClusterState {
     /// Checks that this command keeps the configuration within the size limit, or shrinks it.

@@ -99,7 +99,7 @@ mod tests {
     }
 
     fn is_returned_by(mut cluster: ClusterState, command: Command) -> bool {
-        let ending = Ending::of(&cluster, &command.clone().into());
+        let ending = Ending::of(&cluster, &command);
         cluster.apply(9, command);
         is_returned(&cluster, ending.as_ref())
     }

@@ -289,7 +289,7 @@ mod tests {
             let reason = cause.expiry_reason("n2", 6_000, "");
             let over = Command::LeaseOver { epoch: 4, reason, last: None, judged_at: None };
             let mut seen = LeaderSeen::default();
-            seen.record_end(Ending::of(&cluster, &over.clone().into()).map(|it| it.end));
+            seen.record_end(Ending::of(&cluster, &over).map(|it| it.end));
             cluster.apply(1, over);
             let (example, mut facts) = (Example::of(cluster), [standby(1), standby(2)]);
             facts[0].sql.iter_mut().for_each(|sql| sql.receive_lsn = ahead);

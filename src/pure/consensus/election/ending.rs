@@ -11,7 +11,6 @@ use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::lease_end::LeaseEnd;
-use crate::cluster::state::log_entry::{LogEntry, RecordedEnd};
 use crate::cluster::state::{ClusterState, Decision, Purpose};
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
@@ -32,21 +31,18 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// Returns the end of a lease that `entry` causes if it is applied to `cluster`.
-    pub fn of(cluster: &ClusterState, entry: &LogEntry) -> Option<Ending> {
-        match entry {
-            LogEntry::Command(command) => {
-                Ending::of_command(cluster, command, lease_history::of_command(cluster, command)?)
-            }
-            LogEntry::EndLease(it) => Ending::of_command(cluster, &it.command, it.end.clone()),
-            LogEntry::Cutover(Change { step: Step::Switch { .. }, .. }) => {
+    /// Returns the end of a lease that `command` causes if it is applied to `cluster`.
+    pub fn of(cluster: &ClusterState, command: &Command) -> Option<Ending> {
+        match command {
+            Command::EndLease { command, end } => Ending::of_command(cluster, command, end.clone()),
+            Command::Cutover(Change { step: Step::Switch { .. }, .. }) => {
                 let (epoch, holder) = (cluster.epoch, last_winner(cluster)?.to_owned());
                 let cutover = cluster.cutover().map(|it| SwitchKind::of(&it.job, it.switches + 1));
                 let end =
                     LeaseEnd { epoch, holder, cause: Cause::Switchover, ..Default::default() };
                 Some(Ending { end, cutover, ..Ending::default() })
             }
-            LogEntry::Cutover(_) => None,
+            _ => Ending::of_command(cluster, command, lease_history::of_command(cluster, command)?),
         }
     }
 
@@ -84,7 +80,7 @@ impl Ending {
 ///
 /// The first record prevents a downgrade, so it waits for an end that the command alone does not
 /// describe. A switchover, a clean stop and the failover of an unreachable primary need none.
-pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> LogEntry {
+pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Command {
     if let Command::Release { reason, shutdown, .. } = &mut command
         && matches!(Cause::of_reason(reason).0, Cause::StartFailed | Cause::Failover)
     {
@@ -96,8 +92,8 @@ pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Lo
     let has_records = StateAdditions::of(ctx.cluster).lease_end.is_some();
     let may_record = || ctx.cluster.leader().is_some() && ctx.cluster.check_lease_ends().is_ok();
     match end.filter(|end| (has_records || end.depends_on_observations()) && may_record()) {
-        Some(end) => LogEntry::EndLease(RecordedEnd { command, end }),
-        None => command.into(),
+        Some(end) => Command::EndLease { command: Box::new(command), end },
+        None => command,
     }
 }
 
@@ -267,7 +263,7 @@ mod tests {
         let (shutdown, hand_over_to) = (None, None);
         let release =
             Command::Release { epoch: 4, reason, shutdown, hand_over_to, carried_out: false };
-        let ending = Ending::of(&cluster, &release.clone().into());
+        let ending = Ending::of(&cluster, &release);
         cluster.apply(1, release);
         assert_eq!(previous(&cluster, None).map(|it| it.cause), Some(Cause::Unknown));
         let mut nobody = Command::NobodyEligible { decision: decision(None) };

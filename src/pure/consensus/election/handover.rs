@@ -18,7 +18,8 @@ pub(crate) fn is_pending(cluster: &ClusterState, unapplied: &[Entry]) -> bool {
     let (Some(lease), Some(_)) = (&cluster.lease, &cluster.failover) else { return false };
     let small = unapplied.iter().filter_map(payload).filter(|data| data.len() <= RELEASE_BYTES_MAX);
     small.filter_map(|data| serde_json::from_slice::<StoredProposal>(data).ok()).any(|proposal| {
-        let Some(Command::Release { epoch, shutdown, carried_out, .. }) = proposal.entry.command()
+        let Command::Release { epoch, shutdown, carried_out, .. } =
+            proposal.command.without_record()
         else {
             return false;
         };
@@ -46,12 +47,8 @@ mod tests {
             let (reason, hand_over_to) = (String::new(), None);
             let command =
                 Command::Release { epoch, reason, shutdown, hand_over_to, carried_out: true };
-            let data = serde_json::to_vec(&StoredProposal {
-                origin,
-                ticket: 0,
-                entry: Command::into(command),
-            })
-            .expect("JSON");
+            let data =
+                serde_json::to_vec(&StoredProposal { origin, ticket: 0, command }).expect("JSON");
             is_pending(&cluster, &[Entry { data: data.into(), ..Entry::default() }])
         };
         let clean = || Some(Status::default());

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::ENTRY_BYTES_MAX;
 use crate::cluster::RaftId;
-use crate::cluster::state::log_entry::LogEntry;
+use crate::cluster::state::command::Command;
 use crate::cluster::state::nesting::{self, NESTING_MAX};
 use crate::problem::{Problem, ResultExt, problem};
 
@@ -29,8 +29,7 @@ pub struct StoredProposal {
     pub origin: RaftId,
     /// The ticket of the receipt on the origin node, or 0 if no receipt is expected.
     pub ticket: u64,
-    #[serde(rename = "command")]
-    pub entry: LogEntry,
+    pub command: Command,
 }
 
 /// The data of a log entry that has passed [`check`].
@@ -102,7 +101,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::cluster::state::Member;
-    use crate::cluster::state::command::{Command, Outcome};
+    use crate::cluster::state::command::Outcome;
     use crate::consensus::Consensus;
     use crate::consensus::io::{Input, Options, Output};
 
@@ -127,8 +126,7 @@ pub(crate) mod tests {
     fn every_command_is_encoded_only_within_nesting_limit() {
         for (levels, is_accepted) in [(NESTING_MAX, true), (66, false), (126, false)] {
             for command in commands(levels) {
-                let encoded =
-                    encode(&StoredProposal { origin: 2, ticket: 1, entry: command.into() });
+                let encoded = encode(&StoredProposal { origin: 2, ticket: 1, command });
                 assert_eq!(encoded.is_ok(), is_accepted, "{levels} levels");
             }
         }

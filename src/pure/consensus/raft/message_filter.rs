@@ -13,7 +13,6 @@ use super::entry::{ENTRY_BYTES_MAX, payload};
 use super::log::MemoryLog;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
-use crate::cluster::state::log_entry::{LogEntry, RecordedEnd};
 
 /// An upper bound for indexes and terms, which raft-rs increments. Reaching it would take eight
 /// years at one million increments per second.
@@ -102,18 +101,15 @@ fn is_too_deep(message: &Message) -> Option<String> {
     Some(format!("proposes an entry in which {why}"))
 }
 
-/// Returns true for an entry that only the arbiter proposes.
-fn is_arbiter_only(entry: &LogEntry) -> bool {
+/// Returns true for a command that no member other than the arbiter may propose.
+fn is_arbiter_only(command: &Command) -> bool {
     use Command::{DateEvents, Grant, KeepMember, LeaseOver, NobodyEligible, NoteDeadVoter};
-    match entry {
-        LogEntry::Command(command) | LogEntry::EndLease(RecordedEnd { command, .. }) => {
-            // Otherwise a member that is being removed could cancel its removal.
-            let is_membership_command =
-                matches!(command, KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. });
-            is_membership_command
-                || matches!(command, Grant { .. } | LeaseOver { .. } | NobodyEligible { .. })
-        }
-        LogEntry::Cutover(_) => false,
+    match command {
+        // Otherwise a member that is being removed could cancel its removal.
+        KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. } => true,
+        Grant { .. } | LeaseOver { .. } | NobodyEligible { .. } => true,
+        Command::EndLease { command, .. } => !matches!(**command, Command::Release { .. }),
+        _ => false,
     }
 }
 
@@ -123,7 +119,7 @@ fn unauthorized_proposal(message: &Message) -> Option<String> {
     let wrong = |entry: &Entry| {
         let plain = entry.get_entry_type() == EntryType::EntryNormal;
         let proposal = payload(entry).and_then(|data| encoding::check(data).ok());
-        !plain || proposal.is_none_or(|p| p.origin != from || is_arbiter_only(&p.entry))
+        !plain || proposal.is_none_or(|p| p.origin != from || is_arbiter_only(&p.command))
     };
     message
         .entries

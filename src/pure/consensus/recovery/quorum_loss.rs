@@ -238,7 +238,7 @@ impl Replay {
             && let Decoded::Whole(proposal) = decode(bytes).map_err(|e| unknown(&e))?
         {
             let source = (proposal.origin, entry.index);
-            self.applier.entry(&mut self.cluster, source, proposal.entry, bytes);
+            self.applier.entry(&mut self.cluster, source, proposal.command, bytes);
         }
         self.cluster.applied = entry.index;
         Ok(())

@@ -6,12 +6,12 @@ use std::time::Duration;
 use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::cutover::{Change, Cutover, Step};
 use surus_pure::cluster::facts::wait::CommandKind;
-use surus_pure::cluster::state::log_entry::LogEntry;
+use surus_pure::cluster::state::command::Command;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use crate::node::state::context::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
-use crate::operations::propose::propose_entry;
+use crate::operations::propose::propose;
 use crate::os::clock;
 use crate::postgres::Server;
 use crate::postgres::provision::initdb::script_dsn;
@@ -59,7 +59,7 @@ impl Task for FollowUp {
         problem.iter().for_each(|problem| tracing::warn!("after the cutover: {problem}"));
         // The entry is refused only if a later switch or operation has replaced this one.
         let change = Change::new(origin.index, Step::FollowedUp { problem });
-        let recorded = propose_entry(context, LogEntry::Cutover(change)).await;
+        let recorded = propose(context, Command::Cutover(change)).await;
         self.backoff.record(clock::now(), DELAYS, &recorded);
         Ok(())
     }

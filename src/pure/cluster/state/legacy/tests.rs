@@ -39,7 +39,7 @@ impl Log {
         let command: Command = serde_json::from_value(command).expect("a command");
         let index = self.state.applied + 1;
         self.state_of_0_2.apply_of(origin, index, command.clone());
-        self.applier.entry(&mut self.state, (origin, index), command.into(), entry.as_bytes());
+        self.applier.entry(&mut self.state, (origin, index), command, entry.as_bytes());
     }
 
     fn append(&mut self, command: Value) {

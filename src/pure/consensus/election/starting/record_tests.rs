@@ -8,7 +8,6 @@ use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::command::{Command, Outcome};
-use crate::cluster::state::log_entry::{LogEntry, RecordedEnd};
 use crate::cluster::state::{Lease, Purpose};
 use crate::consensus::election::ending::{Ending, with_record};
 use crate::postgres::state::Role;
@@ -40,7 +39,7 @@ fn restarted_after(mut case: Case, command: Command) -> Case {
     let entry = with_record(&case.example.at(0), &case.seen, command);
     case.seen = LeaderSeen::default();
     case.seen.record_end(Ending::of(&case.example.cluster, &entry).map(|it| it.end));
-    assert_eq!(entry.apply_of(&mut case.example.cluster, 2, 9), Outcome::Done);
+    assert_eq!(case.example.cluster.apply_of(2, 9, entry), Outcome::Done);
     case
 }
 
@@ -104,24 +103,25 @@ fn first_record_waits_for_upgrade_and_for_need() {
     recorded.example.cluster = after("0.7.0", failure);
     assert_eq!(recorded.example.cluster.feature_level(), "0.7.0");
     let next = led(recorded, "0.7.0", &[]);
-    assert!(matches!(with_record(&next.example.at(0), &next.seen, stop), LogEntry::EndLease(_)));
+    assert!(matches!(with_record(&next.example.at(0), &next.seen, stop), Command::EndLease { .. }));
 }
 
 #[test]
 fn record_is_stored_only_with_the_end_of_its_lease() {
-    let entry: LogEntry = serde_json::from_str(ENTRY).expect("the entry is readable");
+    let entry: Command = serde_json::from_str(ENTRY).expect("the entry is readable");
     assert_eq!(serde_json::to_value(&entry).ok(), serde_json::from_str(ENTRY).ok());
-    let LogEntry::EndLease(recorded) = entry else { panic!("the entry ends a lease") };
-    let is_stored = |origin, recorded: RecordedEnd| {
+    let Command::EndLease { command, end } = entry else { panic!("the entry ends a lease") };
+    let is_stored = |origin, command: &Command, end: &LeaseEnd| {
         let mut cluster = led(absent(), "0.7.0", &[]).example.cluster;
-        let outcome = LogEntry::EndLease(recorded).apply_of(&mut cluster, origin, 9);
+        let entry = Command::EndLease { command: Box::new(command.clone()), end: end.clone() };
+        let outcome = cluster.apply_of(origin, 9, entry);
         assert_eq!(outcome == Outcome::Done, cluster.lease.is_none());
         cluster.feature_level() == "0.7.0"
     };
-    assert!(is_stored(2, recorded.clone()));
-    assert!(!is_stored(1, recorded.clone()), "only the holder releases its lease");
+    assert!(is_stored(2, &command, &end));
+    assert!(!is_stored(1, &command, &end), "only the holder releases its lease");
     let late = release(3, Cause::DiskFull, None);
-    let end = LeaseEnd { epoch: 3, ..recorded.end.clone() };
-    assert!(!is_stored(2, RecordedEnd { command: late, end: end.clone() }));
-    assert!(!is_stored(2, RecordedEnd { end, ..recorded }));
+    let late_end = LeaseEnd { epoch: 3, ..end.clone() };
+    assert!(!is_stored(2, &late, &late_end));
+    assert!(!is_stored(2, &command, &late_end));
 }

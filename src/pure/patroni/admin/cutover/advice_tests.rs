@@ -76,7 +76,7 @@ fn reachable(first: ClusterState) -> Vec<ClusterState> {
         }
         for change in changes {
             let mut next = state.clone();
-            if propose(&mut next, LogEntry::Cutover(Change { extended: true, ..change })).is_empty()
+            if propose(&mut next, Command::Cutover(Change { extended: true, ..change })).is_empty()
             {
                 open.push(next);
             }
@@ -199,7 +199,7 @@ fn request(seen: &Seen, mut body: Value) -> Result<(), String> {
     }
     body["dry_run"] = (!plan.awaited.is_empty()).into();
     let (_, change) = seen.request(&body).map_err(|it| it.text)?;
-    let refusal = change.map(|it| propose(&mut seen.view.cluster.clone(), LogEntry::Cutover(it)));
+    let refusal = change.map(|it| propose(&mut seen.view.cluster.clone(), Command::Cutover(it)));
     refusal.filter(|why| !why.is_empty()).map_or(Ok(()), Err)
 }
 

@@ -287,7 +287,7 @@ fn history_lists_restore_and_undo_before_later_promotion() {
         let step = Step::Switch { epoch: Some(cluster.epoch), reserve: Some(reserve.into()) };
         let version = cluster.cutover().expect("a record").version;
         let change = Change { at, extended: true, ..Change::new(version, step) };
-        assert_eq!(propose(cluster, LogEntry::Cutover(change)), "");
+        assert_eq!(propose(cluster, Command::Cutover(change)), "");
     };
     take(&mut cluster, restore_steps().into_iter().take(6));
     switch(&mut cluster, 10, "n1");
