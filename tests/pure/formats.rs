@@ -7,9 +7,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use surus_pure::cluster::state::ClusterState;
-use surus_pure::consensus::io::Proposal;
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{FoundingStatus, PeerMessage};
+use surus_pure::consensus::raft::encoding::Proposal;
 
 const MEMBER: &str = r#"{"name": "n2", "raft_addr": "n2:2380", "api_url": "http://n2:8008/patroni",
     "conn_url": "postgres://n2:5432/postgres", "version": "0.2.0", "tags": {"nosync": true},

@@ -13,7 +13,7 @@ use super::event::ConsensusEvent;
 use super::io::{Outbox, Output};
 use super::peers::gossip::Gossip;
 use super::raft::Raft;
-use super::raft::encoding::{Decoded, StoredProposal, decode, too_deep};
+use super::raft::encoding::{Decoded, Proposal, decode, too_deep};
 use super::raft::entry::{Admission, change_of, payload};
 use super::raft::log::MemoryLog;
 use super::raft::unknown_entry::Unknown;
@@ -155,7 +155,7 @@ impl AppliedState {
         let decoded = decode(bytes).map_err(|error| {
             Unknown::new(format!("entry {} of the Raft log", entry.index), error)
         })?;
-        let StoredProposal { origin, ticket, command } = match decoded {
+        let Proposal { origin, ticket, command } = match decoded {
             Decoded::Whole(proposal) => proposal,
             Decoded::TooDeep(proposal) => {
                 self.emit_outcome(

@@ -10,7 +10,7 @@ use super::lease::{Ack, Renewal};
 use super::membership::admission::handle_join_request;
 use super::membership::self_requests::must_ask_to_leave;
 use super::message::{Greeting, PeerMessage};
-use super::raft::encoding::{StoredProposal, encode};
+use super::raft::encoding::{Proposal, encode};
 use super::raft::entry::Admission;
 use super::raft::reverted;
 use super::raft::unknown_entry::Unknown;
@@ -199,7 +199,7 @@ impl Consensus {
             let outcome = if is_final { Ok(Outcome::Refused(why)) } else { Err(why) };
             return self.out.push(Output::Receipt { ticket, outcome });
         }
-        let entry = match encode(&StoredProposal { origin: self.own.id, ticket, command }) {
+        let entry = match encode(&Proposal { origin: self.own.id, ticket, command }) {
             Ok(entry) => entry,
             Err(why) => {
                 let outcome = Ok(Outcome::Refused(why));

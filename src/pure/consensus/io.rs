@@ -6,7 +6,6 @@
 //! asynchronously: [`Output::Write`] is acknowledged by [`Input::Persisted`], and `group` holds
 //! back the messages that depend on the write.
 use raft::eraftpb::Message;
-use serde::{Deserialize, Serialize};
 
 use super::event::ConsensusEvent;
 use super::membership::founding_record::FoundingRecord;
@@ -128,18 +127,6 @@ pub enum Output {
     /// ID, or a cluster that has superseded this one. The guard stops PostgreSQL when the lease
     /// expires, at the latest.
     Halt(String),
-}
-
-/// A released command as stored in a Raft log entry. Surus itself decodes a
-/// [`StoredProposal`](super::raft::encoding::StoredProposal), which can hold any entry.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Proposal {
-    /// The member that made the proposal.
-    pub origin: RaftId,
-    /// The ticket of the receipt on the origin node, or 0 if no receipt is expected.
-    pub ticket: u64,
-    pub command: Command,
 }
 
 /// The result of handling one input.

@@ -14,7 +14,7 @@ use super::context::{Context, Role, TICKS_PER_WAKEUP};
 use crate::cluster::state::command::Command;
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
-use encoding::{Encoded, StoredProposal, encode};
+use encoding::{Encoded, Proposal, encode};
 use group::{Group, LogWrite, Round};
 
 /// The raft-rs node, if it exists yet, and the last observations of its leader.
@@ -155,7 +155,7 @@ impl Raft {
 
     /// Proposes in the name of the member `origin`, without waiting for a receipt.
     pub fn put_for(&mut self, origin: RaftId, command: Command) {
-        if let Ok(entry) = encode(&StoredProposal { origin, ticket: 0, command }) {
+        if let Ok(entry) = encode(&Proposal { origin, ticket: 0, command }) {
             self.propose(entry).ok();
         }
     }
@@ -211,7 +211,7 @@ mod tests {
     fn oversized_entry_is_not_proposed() {
         let proposal = |bytes: usize| {
             let command = Command::PatchConfig { patch: "x".repeat(bytes).into() };
-            StoredProposal { origin: 1, ticket: 1, command }
+            Proposal { origin: 1, ticket: 1, command }
         };
         let rest = ENTRY_BYTES_MAX - serde_json::to_vec(&proposal(0)).expect("plain data").len();
         assert!(encode(&proposal(rest + 1)).is_err_and(|why| why.says("too large")));

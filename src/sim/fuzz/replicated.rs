@@ -7,7 +7,7 @@ use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::{ClusterState, DECISIONS_MAX};
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{Genesis, PeerMessage};
-use surus_pure::consensus::raft::encoding::StoredProposal;
+use surus_pure::consensus::raft::encoding::Proposal;
 
 /// The input is length-prefixed pieces: a snapshot's JSON, then one command or proposal per piece.
 pub fn state(bytes: &[u8]) {
@@ -17,7 +17,7 @@ pub fn state(bytes: &[u8]) {
     let mut index = state.applied.min(1 << 40);
     while !pieces.is_empty() {
         let piece = pieces.piece();
-        let proposal = serde_json::from_slice::<StoredProposal>(piece).map(|p| p.command);
+        let proposal = serde_json::from_slice::<Proposal>(piece).map(|p| p.command);
         let entry = proposal.or_else(|_| serde_json::from_slice::<Command>(piece));
         let Ok(entry) = entry else {
             parse_other_formats(piece);

@@ -17,8 +17,8 @@ use surus_host::peer::{Access, FRAME_BYTES_MAX, Frame, Hello, Key, OwnKeys, Peer
 use surus_host::storage::raft_log::{Loaded, SledLog};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::config::HostPort;
-use surus_pure::consensus::io::Proposal;
 use surus_pure::consensus::message::{BookEntry, PeerMessage};
+use surus_pure::consensus::raft::encoding::Proposal;
 
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 use crate::harness::sql::PASSWORD;

@@ -15,8 +15,8 @@ use surus_host::storage::load::restored;
 use surus_host::storage::raft_log::{Identity, LogStore, LogWrite, PrivateKey, SledLog};
 use surus_pure::cluster::state::command::Command as Change;
 use surus_pure::cluster::state::{ClusterState, Initialize, Member, Sync};
-use surus_pure::consensus::io::Proposal;
 use surus_pure::consensus::membership::founding::FoundingRecord;
+use surus_pure::consensus::raft::encoding::Proposal;
 use surus_pure::consensus::recovery::snapshot_file::Saved;
 
 use crate::failing_disk::FailingDisk;

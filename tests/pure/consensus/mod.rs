@@ -22,9 +22,10 @@ use surus_pure::cluster::state::{FailoverRequest, Member};
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::event::ConsensusEvent;
-use surus_pure::consensus::io::{Input, Options, Output, Proposal};
+use surus_pure::consensus::io::{Input, Options, Output};
 use surus_pure::consensus::membership::founding::FoundingRecord;
 use surus_pure::consensus::message::{BookEntry, FoundingStatus, Greeting, PeerMessage};
+use surus_pure::consensus::raft::encoding::Proposal;
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 

@@ -4,7 +4,7 @@ use super::*;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{Decision, Initialize, Lease, Member, Purpose};
-use crate::consensus::io::Proposal;
+use crate::consensus::raft::encoding::Proposal;
 use crate::consensus::raft::encoding::tests::{commands, nested};
 use crate::consensus::recovery::snapshot_file::Saved;
 use crate::postgres::wal::lsn::Lsn;

@@ -7,7 +7,7 @@ use raft::eraftpb::Entry;
 
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
-use crate::consensus::raft::encoding::StoredProposal;
+use crate::consensus::raft::encoding::Proposal;
 use crate::consensus::raft::entry::payload;
 
 /// Size in bytes above which an entry is not decoded. A release is much smaller.
@@ -17,7 +17,7 @@ const RELEASE_BYTES_MAX: usize = 4096;
 pub(crate) fn is_pending(cluster: &ClusterState, unapplied: &[Entry]) -> bool {
     let (Some(lease), Some(_)) = (&cluster.lease, &cluster.failover) else { return false };
     let small = unapplied.iter().filter_map(payload).filter(|data| data.len() <= RELEASE_BYTES_MAX);
-    small.filter_map(|data| serde_json::from_slice::<StoredProposal>(data).ok()).any(|proposal| {
+    small.filter_map(|data| serde_json::from_slice::<Proposal>(data).ok()).any(|proposal| {
         let Command::Release { epoch, shutdown, carried_out, .. } =
             proposal.command.without_record()
         else {
@@ -47,8 +47,7 @@ mod tests {
             let (reason, hand_over_to) = (String::new(), None);
             let command =
                 Command::Release { epoch, reason, shutdown, hand_over_to, carried_out: true };
-            let data =
-                serde_json::to_vec(&StoredProposal { origin, ticket: 0, command }).expect("JSON");
+            let data = serde_json::to_vec(&Proposal { origin, ticket: 0, command }).expect("JSON");
             is_pending(&cluster, &[Entry { data: data.into(), ..Entry::default() }])
         };
         let clean = || Some(Status::default());

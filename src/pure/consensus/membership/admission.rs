@@ -174,7 +174,7 @@ mod tests {
     use super::*;
     use crate::cluster::state::{ClusterState, MEMBERS_MAX};
     use crate::consensus::context::Example;
-    use crate::consensus::io::Proposal;
+    use crate::consensus::raft::encoding::Proposal;
     use crate::consensus::raft::encoding::tests::nested;
     use crate::consensus::raft::entry::change_of;
 

@@ -24,7 +24,7 @@ const APPLIED_DEPTH_MAX: usize = 127;
 /// A proposal as stored in a Raft log entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct StoredProposal {
+pub struct Proposal {
     /// The member that made the proposal.
     pub origin: RaftId,
     /// The ticket of the receipt on the origin node, or 0 if no receipt is expected.
@@ -43,17 +43,17 @@ impl Encoded {
 
 /// The content of a committed entry.
 pub enum Decoded {
-    Whole(StoredProposal),
+    Whole(Proposal),
     /// Version 0.2.0 could commit an entry that is too deep to decode. No member has ever applied
     /// one, so all members refuse it. The proposal is truncated, and serves only for reporting.
-    TooDeep(StoredProposal),
+    TooDeep(Proposal),
 }
 
 /// Encodes a proposal for the log.
 ///
 /// # Errors
 /// The entry would be too large or too deep, or could not be decoded.
-pub fn encode(proposal: &StoredProposal) -> Result<Encoded, Problem> {
+pub fn encode(proposal: &Proposal) -> Result<Encoded, Problem> {
     let data = serde_json::to_vec(proposal).context("could not encode the change")?;
     check(&data)?;
     Ok(Encoded(data))
@@ -63,7 +63,7 @@ pub fn encode(proposal: &StoredProposal) -> Result<Encoded, Problem> {
 ///
 /// # Errors
 /// As for [`encode`].
-pub fn check(data: &[u8]) -> Result<StoredProposal, Problem> {
+pub fn check(data: &[u8]) -> Result<Proposal, Problem> {
     if data.len() > ENTRY_BYTES_MAX {
         return Err("the change is too large for one Raft log entry; split it".into());
     }
@@ -126,7 +126,7 @@ pub(crate) mod tests {
     fn every_command_is_encoded_only_within_nesting_limit() {
         for (levels, is_accepted) in [(NESTING_MAX, true), (66, false), (126, false)] {
             for command in commands(levels) {
-                let encoded = encode(&StoredProposal { origin: 2, ticket: 1, command });
+                let encoded = encode(&Proposal { origin: 2, ticket: 1, command });
                 assert_eq!(encoded.is_ok(), is_accepted, "{levels} levels");
             }
         }

@@ -281,9 +281,9 @@ mod tests {
     use crate::cluster::cutover::tests::{restore_steps, take, three};
     use crate::cluster::membership::node_key::NodeKey;
     use crate::cluster::state::{Lease, Pause, Purpose, Sync};
-    use crate::consensus::io::Proposal;
     use crate::consensus::lease::Promise;
     use crate::consensus::message::Genesis;
+    use crate::consensus::raft::encoding::Proposal;
     use crate::consensus::raft::encoding::tests::commands;
 
     #[test]

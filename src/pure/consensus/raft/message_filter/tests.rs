@@ -1,7 +1,7 @@
 use super::*;
 use crate::cluster::state::Member;
-use crate::consensus::io::Proposal;
 use crate::consensus::message::Genesis;
+use crate::consensus::raft::encoding::Proposal;
 use crate::consensus::raft::encoding::tests::commands;
 use crate::consensus::raft::group::Group;
 use raft::Storage;
