@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::RaftId;
-use super::cutover::Cutover;
+use super::cutover::{Cutover, PastSwitch};
 use super::failover::data_loss::Loss;
 use super::failover::phases::LeaderChange;
 use super::failover::timelines::Timelines;
@@ -14,11 +14,10 @@ use super::membership::tokens::IssuedToken;
 use super::standby_cluster::handover::Token;
 use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
-use additions::StateAdditions;
 use events::Event;
+use lease_end::LeaseEnd;
 use rollout::RollingRestart;
 
-pub mod additions;
 pub mod apply;
 pub mod command;
 pub mod config_patch;
@@ -37,10 +36,9 @@ pub(crate) mod size_limits;
 pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
 pub use member::{Member, RejectedRemoval};
 
-/// Everything the nodes have agreed on. Changed only by a [`command::Command`]. A new field
-/// belongs in [`StateAdditions`].
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
+/// Everything the nodes have agreed on. Changed only by a [`command::Command`].
+/// `stored/state.rs` declares the encoding of each field.
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterState {
     /// Index of the last applied Raft log entry, including rejected commands.
     pub applied: u64,
@@ -61,98 +59,76 @@ pub struct ClusterState {
     /// The synchronous set. `None` if synchronous mode is off or no leader has named a set yet.
     pub sync: Option<Sync>,
     /// Index of the entry that last set `sync`, even if the value did not change.
-    #[serde(default)]
     pub sync_version: u64,
     /// The history of the current timeline as far as leaders recorded it, oldest switch first.
     pub history: Vec<HistoryRow>,
     /// The parent and the switch point of each known timeline, including abandoned timelines.
-    #[serde(default)]
     pub timelines: Timelines,
     /// The members that may lead next while `failsafe_mode` is on. `None` allows any member.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failsafe: Option<Failsafe>,
     /// The pending switchover or failover request, if any.
     pub failover: Option<FailoverRequest>,
     /// The site to which that request restricts the candidates, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_site: Option<String>,
     /// True if the leader handed over for this request, or if there was no leader when it was made.
     /// Until the next grant, the request then overrides the limits of automatic failover (HA-2).
     /// False for a request that is waiting for its scheduled time, or whose leader failed first.
-    #[serde(default)]
     pub failover_in_force: bool,
     /// True if the requested switchover is abandoned unless all poolers are drained.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub only_if_drained: bool,
     /// The most recent decisions, newest last, at most [`DECISIONS_MAX`]. Always includes the last
     /// decision that chose a leader.
     pub decisions: Vec<Decision>,
     /// The most recent leader changes with the times of their phases, newest last.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leader_changes: Vec<LeaderChange>,
     /// WAL of previous leaders that their successors lacked, most recently updated last.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<Loss>,
     /// Operator requests and membership changes, newest last, at most
     /// [`EVENTS_MAX`](event_log::EVENTS_MAX).
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Shared<Event>>,
     /// Wall-clock time at which each member joined, in ISO 8601. Empty until it is known. The
     /// initial members have no entry.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub member_since: BTreeMap<RaftId, String>,
     /// The last failed attempt to create the cluster. `None` once the cluster is initialized.
     pub initialize_failure: Option<InitializeFailure>,
     /// The remote that this cluster follows, or followed until `standby_cluster` was removed.
-    #[serde(default)]
     pub standby: Option<Standby>,
     /// The newest timeline reserved for a leader, or 0 before the first. The reservation ensures
     /// that no timeline ID is used twice, even if an earlier leader started a timeline that no
     /// other member knows of.
-    #[serde(default)]
     pub timeline: u32,
     /// The oldest timeline whose leader's position still limits data loss. WAL written before this
     /// cluster became a standby cluster is abandoned. Zero if it never was a standby cluster.
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub binds_from: u32,
     /// The end of this cluster's WAL when it was demoted to a standby cluster, if it was.
-    #[serde(default)]
     pub handover: Option<Token>,
     /// The active pause, or the pause whose end is waiting for the lease holder.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause: Option<Pause>,
     /// Index of the entry that started the last pause, or that withdrew the declaration that the
     /// leader is down during that pause. Zero if the cluster was never paused.
-    #[serde(default, skip_serializing_if = "is_zero")]
     pub last_pause: u64,
     /// IDs and names of the members whose requested removal the arbiter has not yet performed.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub removing: BTreeMap<RaftId, String>,
     /// The members in `removing` that are to be removed even though they are reachable.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removing_alive: BTreeSet<RaftId>,
     /// The last removal that the arbiter rejected since the last request, if any.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kept: Option<RejectedRemoval>,
     /// IDs that can never be members again, oldest first, at most [`REMOVED_MAX`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<RaftId>,
     /// Keys of removed members, oldest first, at most [`REMOVED_MAX`].
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<NodeKey>,
     /// Join tokens, oldest first, including tokens that are no longer valid.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tokens: Vec<IssuedToken>,
     /// Members that remain non-voting until the operator promotes them.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub without_vote: BTreeSet<RaftId>,
     /// The current or last rolling restart. `None` if there has never been one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Box<RollingRestart>>,
-}
-
-fn is_zero<N: Default + PartialEq>(number: &N) -> bool {
-    *number == N::default()
+    /// The current or last restore or major upgrade.
+    pub cutover: Option<Shared<Cutover>>,
+    /// The recent switches of all restores and major upgrades, oldest first.
+    pub cutover_history: Option<Shared<Vec<PastSwitch>>>,
+    /// The last end of a lease that was recorded.
+    pub lease_end: Option<Shared<LeaseEnd>>,
 }
 
 /// A pause. It lasts from the configuration change that requested it until the holder's guard has a
@@ -234,20 +210,10 @@ pub struct InitializeFailure {
     pub at: String,
 }
 
-impl StateAdditions {
-    pub fn of(cluster: &ClusterState) -> &StateAdditions {
-        &cluster.timelines.state_additions
-    }
-
-    pub(crate) fn of_mut(cluster: &mut ClusterState) -> &mut StateAdditions {
-        &mut cluster.timelines.state_additions
-    }
-}
-
 impl ClusterState {
     /// Returns the current or last restore or major upgrade.
     pub fn cutover(&self) -> Option<&Cutover> {
-        StateAdditions::of(self).cutover.as_deref()
+        self.cutover.as_deref()
     }
 
     pub fn member_named(&self, name: &str) -> Option<(RaftId, &Member)> {

@@ -169,9 +169,7 @@ mod tests {
         });
         node.update_view(|view| {
             view.cluster.timelines.record(3, &[Switch { timeline: 1, at: Lsn(7) }]);
-            let mut stored = json!(view.cluster.timelines);
-            stored["cutover"] = cutover;
-            view.cluster.timelines = serde_json::from_value(stored).expect("a valid cutover");
+            view.cluster.cutover = serde_json::from_value(cutover).expect("a valid cutover");
         });
         let server = node.context.server().expect("the node has a server");
         std::fs::create_dir(server.data_dir.join("global")).expect("mkdir");

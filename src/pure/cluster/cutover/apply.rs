@@ -1,6 +1,5 @@
 //! Applies the changes of the cutover record, and logs them as events.
 use super::{Change, Cutover, Drill, Job, Origin, PastSwitch, Restored, Side, Stage, Step};
-use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::command::Outcome;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Initialize, Status, Sync};
@@ -57,7 +56,7 @@ impl ClusterState {
             let what = format!("{}: {what}", record.job.noun());
             self.record_event(Event { what, ..Event::default() });
         }
-        StateAdditions::of_mut(self).cutover = Some(record.into());
+        self.cutover = Some(record.into());
     }
 
     fn start_cutover(

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Job;
 use crate::cluster::state::ClusterState;
-use crate::cluster::state::additions::StateAdditions;
 
 const SWITCHES_MAX: usize = 100;
 
@@ -72,13 +71,13 @@ impl SwitchKind {
 impl ClusterState {
     /// Returns the recent switches, oldest first. A switch is missing if a member ran 0.5.0 then.
     pub(crate) fn cutover_history(&self) -> &[PastSwitch] {
-        StateAdditions::of(self).cutover_history.as_deref().map_or(&[], Vec::as_slice)
+        self.cutover_history.as_deref().map_or(&[], Vec::as_slice)
     }
 
     pub(super) fn record_switch(&mut self, switch: PastSwitch) {
         let known = self.cutover_history();
         let kept = known[known.len().saturating_sub(SWITCHES_MAX - 1)..].iter().cloned();
         let all: Vec<PastSwitch> = kept.chain([switch]).collect();
-        StateAdditions::of_mut(self).cutover_history = Some(all.into());
+        self.cutover_history = Some(all.into());
     }
 }

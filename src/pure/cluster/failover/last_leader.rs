@@ -5,7 +5,6 @@ use serde::{Deserialize, Serialize};
 use super::previous;
 use super::timelines::Timelines;
 use crate::cluster::state::ClusterState;
-use crate::cluster::state::additions::StateAdditions;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
@@ -50,7 +49,7 @@ impl LastLeader {
         }
         // This daemon may have restarted or missed reports. A release after a failure has no
         // position, but its record and the next decision do.
-        let stored = StateAdditions::of(cluster).lease_end.as_ref();
+        let stored = cluster.lease_end.as_ref();
         let stored = stored.and_then(|end| end.observed.position.filter(|_| !end.clean));
         let ends = previous::recorded(cluster).filter_map(|it| it.end).chain(stored);
         let current = self.current_timeline(cluster);

@@ -4,7 +4,6 @@
 //! the election read them only through this file.
 use super::cause::Cause;
 use super::previous::{self, Previous};
-use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::cluster::state::{ClusterState, Decision, FailoverRequest};
@@ -54,7 +53,7 @@ pub(crate) fn before(decision: &Decision) -> Option<LeaseEnd> {
 /// Returns the end of the last lease according to the replicated state. The cause is unknown while
 /// that lease is held, and if neither a record nor a decision has followed it.
 pub(crate) fn last(cluster: &ClusterState) -> Option<LeaseEnd> {
-    let (epoch, stored) = (cluster.epoch, StateAdditions::of(cluster).lease_end.as_deref());
+    let (epoch, stored) = (cluster.epoch, cluster.lease_end.as_deref());
     if let Some(stored) = stored.filter(|it| it.epoch == epoch) {
         return Some(stored.clone());
     }

@@ -5,11 +5,6 @@
 //! switch point is not progress.
 use std::collections::BTreeMap;
 
-use serde::de::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use serde_json::{Map, Value};
-
-use crate::cluster::state::additions::StateAdditions;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
@@ -22,41 +17,22 @@ const ABBREVIATED_SWITCHES: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Timelines {
     began: BTreeMap<u32, Switch>,
-    /// Kept here because no other field of `ClusterState` has a type with private fields. Use
-    /// [`StateAdditions::of`].
-    pub(crate) state_additions: StateAdditions,
 }
 
-/// One JSON object has the timeline IDs, followed by the fields of [`StateAdditions`].
-impl Serialize for Timelines {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        struct Stored<'a> {
-            #[serde(flatten)]
-            began: &'a BTreeMap<u32, Switch>,
-            #[serde(flatten)]
-            additions: &'a StateAdditions,
-        }
-        Stored { began: &self.began, additions: &self.state_additions }.serialize(serializer)
-    }
-}
-
-impl<'de> Deserialize<'de> for Timelines {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Timelines, D::Error> {
-        let entries = Map::deserialize(deserializer)?.into_iter();
-        let (began, additions): (Map<_, _>, Map<_, _>) =
-            entries.partition(|(key, _)| key.starts_with(|c: char| c.is_ascii_digit()));
-        Ok(Timelines {
-            began: Deserialize::deserialize(&Value::from(began)).map_err(D::Error::custom)?,
-            state_additions: Deserialize::deserialize(&Value::from(additions))
-                .map_err(D::Error::custom)?,
-        })
+impl From<BTreeMap<u32, Switch>> for Timelines {
+    fn from(began: BTreeMap<u32, Switch>) -> Timelines {
+        Timelines { began }
     }
 }
 
 impl Timelines {
     pub fn is_empty(&self) -> bool {
         self.began.is_empty()
+    }
+
+    /// Returns the parent and the switch point of each timeline.
+    pub(crate) fn by_id(&self) -> &BTreeMap<u32, Switch> {
+        &self.began
     }
 
     /// Forgets all timelines.

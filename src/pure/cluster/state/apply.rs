@@ -2,7 +2,6 @@
 //! command checks its preconditions.
 use serde_json::Value;
 
-use super::additions::StateAdditions;
 use super::command::{Command, Outcome};
 use super::config_patch::merge;
 use super::lease_end::LeaseEnd;
@@ -122,7 +121,7 @@ impl ClusterState {
             _ => Outcome::refused("the command does not end the lease that its record describes"),
         };
         if outcome == Outcome::Done {
-            StateAdditions::of_mut(self).lease_end = Some(end.into());
+            self.lease_end = Some(end.into());
         }
         outcome
     }

@@ -1,6 +1,5 @@
 //! Records the Surus version that introduced each command. A member stops at an entry that it does
 //! not understand, so no command is proposed until every member supports it (CON-21, CON-22).
-use super::additions::StateAdditions;
 use super::command::Command;
 use super::{ClusterState, Member};
 use crate::cluster::RaftId;
@@ -37,16 +36,6 @@ const CUTOVERS: Version = [0, 5, 0];
 const EXTENDED_CUTOVERS: Version = [0, 6, 0];
 /// The first version that reads the record of how a lease ended.
 const LEASE_ENDS: Version = [0, 7, 0];
-
-impl StateAdditions {
-    /// Returns the first version that can read the fields that are set, or `None` if none is set.
-    fn since(&self) -> Option<Version> {
-        let StateAdditions { cutover, cutover_history, lease_end } = self;
-        let history = cutover_history.as_ref().map(|_| EXTENDED_CUTOVERS);
-        let lease_end = lease_end.as_ref().map(|_| LEASE_ENDS);
-        [cutover.as_ref().map(|_| CUTOVERS), history, lease_end].into_iter().max().flatten()
-    }
-}
 
 impl Command {
     /// Returns the first version that can read this command, or `None` if all can. A command that
@@ -216,7 +205,9 @@ impl ClusterState {
         let keys = keys.max(self.failover_site.as_ref().map(|_| SITES));
         let drains = self.only_if_drained.then_some(POOLERS);
         let keys = keys.max(self.rollout.as_ref().map(|_| ROLLOUTS));
-        let keys = keys.max(StateAdditions::of(self).since());
+        let keys = keys.max(self.cutover.as_ref().map(|_| CUTOVERS));
+        let keys = keys.max(self.cutover_history.as_ref().map(|_| EXTENDED_CUTOVERS));
+        let keys = keys.max(self.lease_end.as_ref().map(|_| LEASE_ENDS));
         keys.max(drains).max(phases).max(events).max(joins).max(replaces).max(removes)
     }
 

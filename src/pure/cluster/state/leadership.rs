@@ -70,12 +70,16 @@ pub struct Sync {
     /// Index of the entry in which the leader's lease expired, set only if `quorum` is not 0. A
     /// standby counts toward the quorum once it has stopped streaming after that entry. Zero if the
     /// lease is still valid or was released.
-    #[serde(default, skip_serializing_if = "super::is_zero")]
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub ended_at: u64,
     /// The set before the grant, which still applies until `timeline` has started. `None` if the
     /// leader itself named this set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Box<Sync>>,
+}
+
+fn is_zero(index: &u64) -> bool {
+    *index == 0
 }
 
 impl Sync {

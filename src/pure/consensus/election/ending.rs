@@ -8,7 +8,6 @@ use crate::cluster::cutover::{Change, Step, SwitchKind};
 use crate::cluster::failover::cause::{Cause, error_in, has_unused_timeline};
 use crate::cluster::failover::lease_history::{self, last_winner};
 use crate::cluster::failover::previous::Previous;
-use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::lease_end::LeaseEnd;
 use crate::cluster::state::{ClusterState, Decision, Purpose};
@@ -89,7 +88,7 @@ pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Co
     }
     let end = lease_history::of_command(ctx.cluster, &command);
     let end = end.map(|end| LeaseEnd { observed: seen.observations(ctx), ..end });
-    let has_records = StateAdditions::of(ctx.cluster).lease_end.is_some();
+    let has_records = ctx.cluster.lease_end.is_some();
     let may_record = || ctx.cluster.leader().is_some() && ctx.cluster.check_lease_ends().is_ok();
     match end.filter(|end| (has_records || end.depends_on_observations()) && may_record()) {
         Some(end) => Command::EndLease { command: Box::new(command), end },

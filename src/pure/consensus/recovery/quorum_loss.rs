@@ -14,7 +14,6 @@ use raft::{GetEntriesContext, Storage};
 use serde_json::Value;
 
 use crate::cluster::RaftId;
-use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::legacy::Applier;
 use crate::cluster::state::{ClusterState, Decision, Member};
 use crate::consensus::membership::founding::FoundingRecord;
@@ -151,7 +150,7 @@ pub(crate) fn reduce_to_single_member(
     (cluster.failover, cluster.failover_site) = (None, None);
     cluster.only_if_drained = false;
     cluster.failsafe = None;
-    StateAdditions::of_mut(cluster).lease_end = None;
+    cluster.lease_end = None;
     end_pause(cluster);
     cluster.record_decision(Decision {
         epoch: cluster.epoch,

@@ -13,7 +13,6 @@ use sha2::{Digest, Sha256};
 use super::quorum_loss::{epoch_of, recovered_id, reduce_to_single_member, snapshot};
 use crate::cluster::RaftId;
 use crate::cluster::membership::node_key::NodeKey;
-use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::{ClusterState, Initialize, Member};
 use crate::consensus::membership::founding::FoundingRecord;
 use crate::problem::{Problem, problem};
@@ -169,7 +168,7 @@ impl Saved {
         cluster.member_since.clear();
         cluster.kept = None;
         // The saved record may be outdated, and would then exclude members with current data.
-        StateAdditions::of_mut(&mut cluster).cutover = None;
+        cluster.cutover = None;
         let index = cluster.applied.max(1);
         cluster.applied = index;
         let cluster_epoch = epoch_of(&self.cluster_id) + EPOCHS_AHEAD;

@@ -5,7 +5,6 @@ use super::*;
 use crate::cluster::cutover::Upgrade;
 use crate::cluster::cutover::tests::{restore_steps, take, three};
 use crate::cluster::failover::data_loss::{Found, Loss};
-use crate::cluster::state::additions::StateAdditions;
 use crate::cluster::state::events::Event;
 
 fn time(second: u64) -> String {
@@ -154,7 +153,7 @@ fn time_before_unlisted_switch_is_refused() {
     for second in [20, 30] {
         past.0.events.push(Event { at: time(second), ..Event::clone(&event) }.into());
     }
-    StateAdditions::of_mut(&mut past.0).cutover = None;
+    past.0.cutover = None;
     assert!(past.at(15).is_err_and(|why| why.ends_with("--timeline 2 or --timeline 1")));
     assert_eq!((past.at(22), past.at(35)), (Ok(3), Ok(5)));
 }
