@@ -39,7 +39,7 @@ const PURE: Rows = &[
     ("config", "postgres"),
     ("config/section/restore", "cluster/cutover/Restore"),
     ("config/section/tags", "postgres shared"),
-    ("cluster", "postgres config shared"),
+    ("cluster", "postgres config shared stored"),
     ("cluster/cutover/change", "postgres config shared patroni/format/strip_output"),
     ("cluster/standby_cluster/peer", "postgres config patroni/format/units"),
     ("operation", "chart machine postgres cluster"),
@@ -71,7 +71,7 @@ const PURE: Rows = &[
     ("stuck_pods", "cluster"),
     ("suspension", "cluster config consensus guard"),
     ("watchdog", "cluster config consensus"),
-    ("consensus", "machine postgres cluster config view random shared"),
+    ("consensus", "machine postgres cluster config view random shared stored"),
     ("view", "postgres cluster config shared"),
     ("patroni", "postgres cluster config view"),
     // These responses include Surus's own diagnosis.
@@ -79,14 +79,13 @@ const PURE: Rows = &[
     ("patroni/cluster", "postgres cluster config view why"),
     ("patroni/events", "postgres cluster config view why"),
     ("patroni/metrics/guard", "suspension/episode"),
-    ("why", "postgres cluster config view patroni"),
-    ("why/milestones", "cluster patroni suspension/event"),
+    ("why", "postgres cluster config view patroni stored"),
     ("adoption", "postgres cluster config patroni node/outdated_state"),
     ("dump", "postgres cluster config view patroni why replay"),
     ("doctor", "postgres cluster config view patroni why watchdog"),
     ("doctor/restored_config", "adoption"),
     ("replay", "flow machine config/redact stored"),
-    ("stored/report", "cluster"),
+    ("stored", "postgres cluster config shared suspension/episode"),
     ("web_view", "chart machine flow cluster config view patroni why dump doctor replay stored"),
 ];
 
@@ -307,9 +306,7 @@ const RESTRICTED: &[(&str, &str, &str)] = &[
     ("facts::of", "sim/check sim/driver/monitor", "a node decides with `facts::own`"),
     ("statvfs", "host/os/disk_space", "use `DiskSpace::of`"),
     ("says", "pure/problem sim", "only tests and the simulator may match on a message"),
-    ("state_additions", "pure/cluster/failover/timelines pure/cluster/state", USE_ACCESSOR),
 ];
-const USE_ACCESSOR: &str = "use the functions `of` and `of_mut` of its type";
 const USE_FRAME: &str = "run flows through `Frame`, so that daemon and simulator share its rules";
 
 #[test]

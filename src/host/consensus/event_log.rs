@@ -13,6 +13,7 @@ use surus_pure::cluster::failover::previous::follows_planned_end;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose, Sync};
 use surus_pure::consensus::event::ConsensusEvent;
+use surus_pure::stored::lease_reason::Reason;
 use surus_pure::view::View;
 
 /// Maximum number of changed configuration keys that a line lists.
@@ -71,7 +72,7 @@ impl Batch<'_> {
             LeaseOver { epoch, .. } | Release { epoch, .. } if epoch + 1 < latest => Level::DEBUG,
             Grant { epoch, .. } if *epoch < latest => Level::DEBUG,
             // `status_log` warns if a planned change leaves the cluster without a primary.
-            Release { reason, .. } if Cause::of_reason(reason).0 == Cause::DaemonStopped => {
+            Release { reason, .. } if Reason::decode(reason).cause == Cause::DaemonStopped => {
                 Level::INFO
             }
             Grant { decision, .. } if follows_planned_end(decision) => Level::INFO,

@@ -27,7 +27,6 @@ pub mod events;
 pub(crate) mod feature_level;
 mod leadership;
 pub mod lease_end;
-pub(crate) mod legacy;
 mod member;
 pub mod nesting;
 pub(crate) mod rollout;

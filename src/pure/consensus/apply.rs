@@ -20,8 +20,8 @@ use super::raft::unknown_entry::Unknown;
 use crate::cluster::RaftId;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::{Command, Outcome};
-use crate::cluster::state::legacy::Applier;
 use crate::config::Dynamic;
+use crate::stored::legacy::Applier;
 
 /// The replicated state and the effective dynamic configuration derived from it.
 pub struct AppliedState {

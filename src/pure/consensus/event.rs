@@ -5,7 +5,6 @@
 //! without silently disabling a check.
 use std::fmt;
 
-use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::state::Order;
@@ -13,6 +12,7 @@ use crate::cluster::state::command::Command;
 use crate::cluster::state::{FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
 use crate::problem::Problem;
+use crate::stored::lease_reason::Reason;
 
 /// An event, as carried by [`Output::Event`](super::io::Output::Event).
 #[derive(Clone, Debug, PartialEq)]
@@ -225,11 +225,11 @@ fn synchronous(f: &mut fmt::Formatter<'_>, sync: &Sync) -> fmt::Result {
 }
 
 fn expiry(f: &mut fmt::Formatter<'_>, reason: &str) -> fmt::Result {
-    write!(f, "{}; starting failover", Cause::of_reason(reason).1)
+    write!(f, "{}; starting failover", Reason::decode(reason).text)
 }
 
 fn release(f: &mut fmt::Formatter<'_>, reason: &str) -> fmt::Result {
-    write!(f, "the primary released its lease: {}", Cause::of_reason(reason).1)
+    write!(f, "the primary released its lease: {}", Reason::decode(reason).text)
 }
 
 fn comparison(f: &mut fmt::Formatter<'_>, loss: &Loss) -> fmt::Result {

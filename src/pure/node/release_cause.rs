@@ -40,6 +40,7 @@ mod tests {
     use super::*;
     use crate::flow::node::Node;
     use crate::machine::{Machine, Record};
+    use crate::stored::lease_reason::Reason;
 
     fn after(states: &[&str]) -> Flows {
         let mut flows = Flows::default();
@@ -51,7 +52,7 @@ mod tests {
     }
 
     fn cause(states: &[&str], own: &Facts, is_disk_full: bool) -> Option<Cause> {
-        reason(&after(states), own, is_disk_full, "error").map(|text| Cause::of_reason(&text).0)
+        reason(&after(states), own, is_disk_full, "error").map(|text| Reason::decode(&text).cause)
     }
 
     #[test]

@@ -6,8 +6,8 @@ use serde::Serialize;
 use super::{Order, StopReason};
 use crate::cluster::Millis;
 
-pub(super) const SUSPENDED: &str = "suspended PostgreSQL for ";
-pub(super) const RESUMED: &str = "resumed it when the lease was renewed";
+pub(crate) const SUSPENDED: &str = "suspended PostgreSQL for ";
+pub(crate) const RESUMED: &str = "resumed it when the lease was renewed";
 
 /// The reason why the lease was not renewed before the deadline.
 ///
@@ -68,7 +68,7 @@ impl Cause {
         }
     }
 
-    pub(super) fn phrase(self) -> &'static str {
+    pub(crate) fn phrase(self) -> &'static str {
         match self {
             Cause::NoMajority => "no majority confirmed the lease in time",
             Cause::HostStalled => "the host stalled",

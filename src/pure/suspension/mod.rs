@@ -6,7 +6,6 @@
 //!
 //! The daemon's [`Order`] has no effect on P1. It only chooses between two ways to prevent commits.
 pub mod episode;
-pub mod event;
 pub mod lead;
 pub mod order;
 

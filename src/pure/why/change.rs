@@ -11,6 +11,7 @@ use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision, Verdict};
 use crate::patroni::format::units::size;
 use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
+use crate::stored::event::EventKind;
 
 /// Tolerance for the difference between the wall clocks of two members.
 const CLOCK_SKEW: SignedDuration = SignedDuration::from_secs(2);
@@ -179,7 +180,7 @@ fn candidates(decision: &Decision) -> Vec<Candidate> {
 /// Returns the reason for a verdict. An eligible member is compared with the winner, because its
 /// stored rule is in Patroni's first-person wording.
 fn reason(verdict: &Verdict, chosen: Option<&Verdict>) -> String {
-    if let Some(bytes) = verdict.input("lag_bytes") {
+    if let Some(bytes) = verdict.lag_bytes() {
         return format!("{} ({} behind)", verdict.rule, size(bytes));
     }
     let chosen = chosen.filter(|_| verdict.outcome == "eligible");
@@ -212,9 +213,8 @@ fn requester(cluster: &ClusterState, index: usize, cause: Cause) -> Option<Reque
     let since = before.and_then(|before| time(&cluster.decisions[before].at));
     let codes: &[u16] = if is_scheduled { &[202] } else { &[200, 503] };
     let is_request = |event: &Event| {
-        let is_route =
-            ["POST /switchover", "POST /failover"].iter().any(|it| event.what.starts_with(it));
-        is_route && time(&event.at).is_some_and(|at| Some(at) > since && at <= until)
+        event.kind() == EventKind::LeaderRequest
+            && time(&event.at).is_some_and(|at| Some(at) > since && at <= until)
     };
     codes.iter().find_map(|code| {
         cluster.events.iter().rev().filter(|event| is_request(event)).find_map(|event| {

@@ -4,7 +4,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::failover::previous::Previous;
-use crate::cluster::failover::rank::OTHER_HISTORY;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::patroni::format::units::size;
 use crate::postgres::wal::timeline_history::Switch;
@@ -56,8 +55,7 @@ pub(crate) fn of(cluster: &ClusterState, index: usize, old: &Previous) -> DataLo
     let lacked = left.zip(old.end).filter(|(left, (timeline, _))| left.timeline == *timeline);
     let lacked = lacked.map(|(left, (_, end))| end.since(left.at));
     let bytes = known.map(|loss| loss.bytes).max(lacked).filter(|bytes| *bytes > 0);
-    let has_diverged =
-        decision.verdicts.iter().any(|it| it.member == new && it.inputs.contains(OTHER_HISTORY));
+    let has_diverged = decision.verdicts.iter().any(|it| it.member == new && it.has_diverged());
     // The count begins at the switch point, but the histories may differ before it.
     let found = known.and_then(|loss| loss.found.as_ref()).filter(|_| !has_diverged);
     let counted = found.filter(|found| found.member == *name).map(|found| found.commits);

@@ -8,10 +8,9 @@ use crate::cluster::state::command::Command;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::patroni::format::strip_output::shorten;
-use crate::suspension::event::{GuardEvent, describe};
+use crate::stored::event::{EventKind, restore_text, return_text};
+use crate::stored::guard_event::{GuardEvent, describe};
 
-/// The beginning of the event of a restore. Members of other versions match it.
-const RESTORED: &str = "a backup was restored";
 /// The number of the guards' events that `GET /why` shows.
 const GUARD_EVENTS_MAX: usize = 3;
 /// The maximum length of an event that quotes an error, in characters.
@@ -23,7 +22,7 @@ fn note(member: &str, what: String, at: String) -> Command {
 
 /// Returns the command that records a restore by `method`. `target` describes the recovery target.
 pub fn note_restore(member: &str, method: &str, target: &str, at: String) -> Command {
-    note(member, format!("{RESTORED} by method {method:.100}, for recovery to {target:.200}"), at)
+    note(member, restore_text(method, target), at)
 }
 
 /// Returns the command that records a crash. `what` is the predicate of the sentence.
@@ -67,7 +66,7 @@ pub fn guard_actions(
 /// Returns the restore that created the cluster under `decision`.
 pub(super) fn restore(cluster: &ClusterState, decision: &Decision) -> Option<String> {
     let since = cluster.events.iter().rev().filter(|event| event.at >= decision.at);
-    let event = since.into_iter().find(|event| event.what.starts_with(RESTORED))?;
+    let event = since.into_iter().find(|event| event.kind() == EventKind::Restore)?;
     decision.is_creation().then(|| event.what.clone())
 }
 
@@ -81,7 +80,7 @@ pub(super) fn handover(cluster: &ClusterState, decision: &Decision) -> Option<St
     }
     let is_accepted = |event: &Event| event.operator.as_ref().is_some_and(|it| it.code < 300);
     let mut since = cluster.events.iter().rev().filter(|event| event.at >= decision.at);
-    let event = since.find(|it| it.what.starts_with("POST /promote-cluster") && is_accepted(it))?;
+    let event = since.find(|it| it.kind() == EventKind::PromotionRequest && is_accepted(it))?;
     Some(format!("this cluster was promoted from a standby cluster at {}", event.at))
 }
 
@@ -89,8 +88,7 @@ pub(super) fn handover(cluster: &ClusterState, decision: &Decision) -> Option<St
 fn rejoin(cluster: &ClusterState) -> Option<(String, String)> {
     let index = cluster.decisions.iter().rposition(|decision| decision.winner.is_some())?;
     let old = origin(cluster, index).1.filter(|old| old.cause.is_failure())?;
-    let what =
-        format!("{} is back in service in epoch {}", old.name, cluster.decisions[index].epoch);
+    let what = return_text(&old.name, cluster.decisions[index].epoch);
     Some((old.name, what))
 }
 

@@ -148,7 +148,7 @@ impl<'a> Contest<'a> {
                 Ok(())
             }
             Ok((timeline, position)) => self.refusal_in_takeover(candidate).map_or(Ok(()), |it| {
-                let lag_bytes = it.input("lag_bytes").unwrap_or(0);
+                let lag_bytes = it.lag_bytes().unwrap_or(0);
                 Err(Ineligible::Lags { timeline, position, lag_bytes })
             }),
             Err(why) => Err(why),
@@ -162,15 +162,15 @@ impl<'a> Contest<'a> {
         let takes_over = self.timelines.newest().unwrap_or(0) < cluster.binds_from;
         let last = cluster.decisions.last().filter(|it| it.winner.is_none())?;
         let verdict = last.candidates().find(|it| it.member == candidate.member.name)?;
-        let lags = verdict.outcome == "refused" && verdict.input::<u64>("lag_bytes").is_some();
-        (takes_over && lags || verdict.input("lacks_handover") == Some(true)).then_some(verdict)
+        let lags = verdict.outcome == "refused" && verdict.lag_bytes().is_some();
+        (takes_over && lags || verdict.lacks_handover()).then_some(verdict)
     }
 
     /// Returns why a cutover or a handover between sites excludes a reachable candidate.
     /// [`Ineligible`] has no variants for these.
     pub(super) fn obstacle(&self, candidate: &Candidate) -> Option<&'static str> {
         let (cluster, refusal) = (&self.snapshot.view.cluster, self.refusal_in_takeover(candidate));
-        let lacks_handover = refusal.is_some_and(|it| it.input("lacks_handover") == Some(true));
+        let lacks_handover = refusal.is_some_and(|it| it.lacks_handover());
         cluster
             .cutover_obstacle(&candidate.member.name, candidate.fresh?)
             .or(lacks_handover.then_some(LACKS_HANDOVER))

@@ -16,7 +16,7 @@ use crate::operations::propose::propose;
 use crate::os::clock;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::problem::Problem;
-use surus_pure::suspension::event;
+use surus_pure::stored::guard_event;
 use surus_pure::why::milestones::{has_event, note_fallback};
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -45,7 +45,7 @@ impl Task for GuardReport {
             tracing::warn!("the guard {}", episode.text());
             totals().add(&episode);
             let name = &context.config().name;
-            self.pending.push_back(event::note(name, &episode, wall_time(&episode)));
+            self.pending.push_back(guard_event::note(name, &episode, wall_time(&episode)));
         }
         let before = std::mem::replace(&mut totals().current, current);
         if let Some(episode) = current.filter(|it| before.is_none_or(|old| old.began != it.began)) {

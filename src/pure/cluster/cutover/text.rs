@@ -1,6 +1,6 @@
 //! Describes a cutover to operators.
 use super::{Cutover, Job, Stage, TargetKind};
-use crate::cluster::state::events::Event;
+use crate::stored::event::SWITCHED;
 
 impl Job {
     pub(crate) fn noun(&self) -> &'static str {
@@ -104,11 +104,6 @@ impl Cutover {
             Job::Upgrade(_) => "",
         };
         let kept = reserve.map(|it| format!("; {it} is the reserve")).unwrap_or_default();
-        format!("switched to {} on {member}{abandoned}{kept}", self.sides().1)
+        format!("{SWITCHED}{} on {member}{abandoned}{kept}", self.sides().1)
     }
-}
-
-/// Returns true if `event` has the text of [`Cutover::describe_switch`].
-pub(super) fn is_switch(event: &Event) -> bool {
-    event.what.split_once(": ").is_some_and(|(_, what)| what.starts_with("switched to "))
 }

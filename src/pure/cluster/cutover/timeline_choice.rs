@@ -5,11 +5,11 @@
 //! named by its last timeline, because only that timeline leads to all of its WAL.
 use jiff::Timestamp;
 
-use super::text::is_switch;
 use super::{Job, PastSwitch, Restore, Target, TargetKind};
 use crate::cluster::state::{ClusterState, HistoryRow};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
+use crate::stored::event::EventKind;
 
 /// The most abandoned histories that a message lists.
 const LISTED_MAX: usize = 5;
@@ -126,7 +126,8 @@ fn before_unlisted_switch(cluster: &ClusterState, time: Timestamp) -> Option<Vec
     }
     // Only the events show a switch from before the listed ones.
     let listed = cluster.cutover_history();
-    let event = cluster.events.iter().rev().filter(|it| is_switch(it)).nth(listed.len())?;
+    let mut switches = cluster.events.iter().rev().filter(|it| it.kind() == EventKind::Switch);
+    let event = switches.nth(listed.len())?;
     let (at, next) = (event.at.parse::<Timestamp>().ok()?, listed.first()?);
     (time <= at).then(|| timelines_below(cluster, next.left + 1))
 }

@@ -1,23 +1,13 @@
-//! Defines why a primary lost its lease, and encodes that in the `reason` of the command that ends
-//! the lease.
-//!
-//! The encoding is `[code] text`, optionally followed by [`UNUSED_TIMELINE`], and then by
-//! [`OUTPUT`] and an error message. Programs do not read the text, so it may be reworded. A reason
-//! without a known code comes from another version.
+//! Defines why a primary lost its lease, and describes each cause to operators.
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::cluster::Millis;
-use crate::config::redact::redacted_text;
 
 /// Precedes an error message that may contain the output of PostgreSQL or of a script.
 pub(crate) const OUTPUT: &str = " (error)";
 
 /// States that the holder has not asked PostgreSQL to promote. Earlier versions read it as text.
 const UNUSED_TIMELINE: &str = " (timeline unused)";
-
-/// Maximum length of the error message in a reason, in characters.
-const ERROR_CHARS_MAX: usize = 600;
 
 /// The cause of a change of primary. The serialized names are stored in the Raft log and shown in
 /// REST responses, so they must not change.
@@ -55,15 +45,6 @@ pub enum Cause {
 }
 
 impl Cause {
-    pub(crate) fn code(self) -> String {
-        let code = serde_json::to_value(self).unwrap_or_default();
-        code.as_str().unwrap_or_default().to_owned()
-    }
-
-    pub(crate) fn of_code(code: &str) -> Cause {
-        Deserialize::deserialize(&Value::from(code)).unwrap_or_default()
-    }
-
     /// Returns true if the primary handed over at an operator's request.
     pub(crate) fn is_handover(self) -> bool {
         matches!(self, Cause::Switchover | Cause::ScheduledSwitchover | Cause::Failover)
@@ -127,43 +108,6 @@ impl Cause {
         };
         Some(format!("{action}; it then rejoins automatically"))
     }
-
-    /// Returns the reason for a `Release` command. `error` may be empty.
-    pub fn release_reason(self, error: &str) -> String {
-        self.reason(&self.describe("the primary", 0), error)
-    }
-
-    /// Returns the reason for a `LeaseOver` command.
-    ///
-    /// `error` is the error that the holder reported, and may be empty.
-    pub(crate) fn expiry_reason(self, name: &str, ttl_ms: Millis, error: &str) -> String {
-        let expired = format!("primary {name} has not renewed its lease for {}", duration(ttl_ms));
-        match self {
-            Cause::Unreachable | Cause::NotRenewed => self.reason(&expired, ""),
-            _ => self.reason(&format!("{expired}: {}", self.describe(name, ttl_ms)), error),
-        }
-    }
-
-    fn reason(self, text: &str, error: &str) -> String {
-        let error: String = redacted_text(error).chars().take(ERROR_CHARS_MAX).collect();
-        format!("[{}] {}", self.code(), with_error(text, &error))
-    }
-
-    /// Splits the reason of a command into its cause and its text.
-    pub fn of_reason(reason: &str) -> (Cause, &str) {
-        let parts = reason.strip_prefix('[').and_then(|rest| rest.split_once("] "));
-        parts.map_or((Cause::Unknown, reason), |(code, text)| (Cause::of_code(code), text))
-    }
-}
-
-/// Appends an error message, if there is one, so that it can be removed for anonymous readers.
-pub(crate) fn with_error(text: &str, error: &str) -> String {
-    if error.is_empty() { text.to_owned() } else { format!("{text}{OUTPUT}: {error}") }
-}
-
-/// Returns the error message that [`with_error`] appended.
-pub(crate) fn error_in(text: &str) -> Option<&str> {
-    text.split_once(OUTPUT)?.1.strip_prefix(": ")
 }
 
 /// Adds [`UNUSED_TIMELINE`] to the reason of a release.
@@ -181,26 +125,7 @@ fn split_at_error(reason: &str) -> (&str, &str) {
     reason.split_at(reason.find(OUTPUT).unwrap_or(reason.len()))
 }
 
-fn duration(ms: Millis) -> String {
+/// Formats a ttl in seconds.
+pub(crate) fn duration(ms: Millis) -> String {
     format!("{} s", ms as f64 / 1000.0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reason_carries_cause_and_redacted_error() {
-        let reason = Cause::StartFailed.release_reason("FATAL: bad password=geheim");
-        let (cause, text) = Cause::of_reason(&reason);
-        assert_eq!(cause, Cause::StartFailed);
-        assert_eq!(error_in(text), Some("FATAL: bad password=<secret>"));
-        assert_eq!(error_in(&Cause::DaemonStopped.release_reason("")), None);
-    }
-
-    #[test]
-    fn reason_of_another_version_has_unknown_cause() {
-        assert_eq!(Cause::of_reason("the daemon stops"), (Cause::Unknown, "the daemon stops"));
-        assert_eq!(Cause::of_reason("[flood] water"), (Cause::Unknown, "water"));
-    }
 }

@@ -1,25 +1,26 @@
-//! Reads a [`LeaseEnd`] from each format that can hold one.
+//! Reads a [`LeaseEnd`] from each place that can hold one.
 //!
-//! The released formats are text: the reason of a command, and a verdict of a decision. The rules of
-//! the election read them only through this file.
+//! The replicated state has the record of the last end. Earlier ends, and those that an earlier
+//! version has not recorded, are derived from a command or a decision.
 use super::cause::Cause;
 use super::previous::{self, Previous};
 use crate::cluster::state::command::Command;
 use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::cluster::state::{ClusterState, Decision, FailoverRequest};
 use crate::postgres::wal::lsn::Lsn;
+use crate::stored::lease_reason::Reason;
 
 /// Returns the end of the current lease that `command` causes, if it causes one.
 pub(crate) fn of_command(cluster: &ClusterState, command: &Command) -> Option<LeaseEnd> {
     let lease = cluster.lease.as_ref()?;
     let (epoch, cause, position, clean) = match command {
         Command::LeaseOver { epoch, reason, last, .. } => {
-            (*epoch, Cause::of_reason(reason).0, last.map(|last| (last.on, last.at)), false)
+            (*epoch, Reason::decode(reason).cause, last.map(|last| (last.on, last.at)), false)
         }
         Command::Release { epoch, reason, shutdown, carried_out, .. } => {
             let cause = match carried_out {
                 true => handover(cluster.failover.as_ref()),
-                false => Cause::of_reason(reason).0,
+                false => Reason::decode(reason).cause,
             };
             (
                 *epoch,

@@ -1,17 +1,10 @@
-//! Records the end of the previous primary's lease in a [`Decision`], and describes decisions.
-//!
-//! The arbiter adds one verdict with the outcome `previous` to its decision. Every version stores it
-//! like any other verdict. The rules of the election read it through `lease_history`.
-use std::str::FromStr;
-
-use super::cause::{Cause, error_in, with_error};
+//! Describes the previous primary of a [`Decision`], and the decision itself.
+use super::cause::Cause;
 use crate::cluster::Millis;
 use crate::cluster::cutover::SwitchKind;
 use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::cluster::state::{ClusterState, Decision, Verdict};
 use crate::postgres::wal::lsn::Lsn;
-
-const OUTCOME: &str = "previous";
 
 /// The previous primary and the circumstances of its replacement.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -33,7 +26,7 @@ pub(crate) struct Previous {
     pub standby: bool,
     /// The timeline reserved for the winner, or 0 if there is none.
     pub reserved: u32,
-    /// The kind of switch that ended the lease. [`Cause`] is released and has no variant for it.
+    /// The kind of switch that ended the lease, if one did.
     pub cutover: Option<SwitchKind>,
 }
 
@@ -57,64 +50,9 @@ impl Previous {
             None => self.cause.describe(&self.name, self.ttl_ms),
         }
     }
-
-    pub(crate) fn to_verdict(&self) -> Verdict {
-        let Previous { ttl_ms, clean, requested, synchronous, standby, reserved, .. } = self;
-        let end = self.end.map(|(timeline, at)| format!(" timeline={timeline} position={at}"));
-        let cutover = self.cutover.map(|kind| format!(" cutover={}", kind.code()));
-        let inputs = format!(
-            "cause={} ttl_ms={ttl_ms}{} clean={clean} requested={requested} \
-             synchronous={synchronous} standby={standby} reserved={reserved}{}",
-            self.cause.code(),
-            end.unwrap_or_default(),
-            cutover.unwrap_or_default()
-        );
-        let rule = with_error(&self.describe(), self.error.as_deref().unwrap_or_default());
-        Verdict { member: self.name.clone(), outcome: OUTCOME.into(), rule, inputs }
-    }
-
-    fn of(verdict: &Verdict) -> Previous {
-        let flag = |key| verdict.input(key).unwrap_or(false);
-        Previous {
-            name: verdict.member.clone(),
-            cause: Cause::of_code(&verdict.input::<String>("cause").unwrap_or_default()),
-            error: error_in(&verdict.rule).map(str::to_owned),
-            ttl_ms: verdict.input("ttl_ms").unwrap_or(0),
-            end: verdict.position(),
-            clean: flag("clean"),
-            requested: flag("requested"),
-            synchronous: flag("synchronous"),
-            standby: flag("standby"),
-            reserved: verdict.input("reserved").unwrap_or(0),
-            cutover: verdict.input::<String>("cutover").and_then(|it| SwitchKind::of_code(&it)),
-        }
-    }
-}
-
-impl Verdict {
-    /// Returns the value of `key` in `inputs`.
-    pub(crate) fn input<T: FromStr>(&self, key: &str) -> Option<T> {
-        let mut pairs = self.inputs.split(' ').filter_map(|pair| pair.split_once('='));
-        pairs.find(|(name, _)| *name == key)?.1.parse().ok()
-    }
-
-    /// Returns the member's timeline and WAL position at the time of the decision.
-    pub(crate) fn position(&self) -> Option<(u32, Lsn)> {
-        self.input("timeline").zip(self.input("position"))
-    }
 }
 
 impl Decision {
-    /// Returns the previous primary, or `None` if there was none or an older version decided.
-    pub(crate) fn previous(&self) -> Option<Previous> {
-        self.verdicts.iter().find(|verdict| verdict.outcome == OUTCOME).map(Previous::of)
-    }
-
-    /// Returns the verdicts on the candidates.
-    pub(crate) fn candidates(&self) -> impl Iterator<Item = &Verdict> {
-        self.verdicts.iter().filter(|verdict| verdict.outcome != OUTCOME)
-    }
-
     /// Returns the winner's verdict. The choice of the member that creates the cluster has none.
     pub(crate) fn chosen(&self) -> Option<&Verdict> {
         self.verdicts.iter().find(|verdict| verdict.outcome == "chosen")
@@ -179,28 +117,5 @@ pub(crate) fn title(old: &Previous, winner: &str) -> String {
             format!("switchover from {} to {winner}", old.name)
         }
         _ => format!("failover from {} to {winner}", old.name),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn previous_primary_survives_encoding_as_verdict() {
-        let previous = Previous {
-            name: "pg1".into(),
-            cause: Cause::DiskFull,
-            error: Some("PANIC: could not write (error): cause=x".into()),
-            ttl_ms: 5000,
-            end: Some((3, Lsn(700))),
-            clean: true,
-            synchronous: true,
-            reserved: 4,
-            cutover: Some(SwitchKind::Undo),
-            ..Previous::default()
-        };
-        assert_eq!(Previous::of(&previous.to_verdict()), previous);
-        assert_eq!(Previous::of(&Previous::default().to_verdict()), Previous::default());
     }
 }

@@ -9,9 +9,8 @@ use crate::cluster::facts::Facts;
 use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::state::{ClusterState, Verdict};
 use crate::postgres::wal::lsn::Lsn;
+use crate::stored::verdict::OTHER_HISTORY;
 
-/// The input of a verdict on a member whose position does not show which commits it has.
-pub(crate) const OTHER_HISTORY: &str = " history=diverged";
 const RETAINS_MORE: &str = "retains the WAL of more physical slots";
 
 /// Returns the winner's ID and a verdict for each member.

@@ -7,10 +7,8 @@ use crate::cluster::facts::RemoteFacts;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::events::Event;
+use crate::stored::event::{EventKind, source_text};
 
-/// The beginning of both events, and the end of the first. Members of other versions match them.
-const SOURCE: &str = "the source of this standby cluster";
-const SILENT: &str = "does not respond";
 /// The minimum time between the end of an outage and the event of the next one. An unstable source
 /// would otherwise quickly displace all other events.
 const QUIET_S: i64 = 60;
@@ -23,16 +21,17 @@ pub fn note(
     at: String,
 ) -> Option<Command> {
     cluster.check_events_supported().ok()?;
-    let last = cluster.events.iter().rfind(|event| event.what.starts_with(SOURCE));
+    let is_of_source = |event: &Event| matches!(event.kind(), EventKind::Source { .. });
+    let last = cluster.events.iter().rfind(|event| is_of_source(event));
     let second = |at: &str| at.parse().map_or(0, Timestamp::as_second);
     let is_recent = last.is_some_and(|it| (second(&at) - second(&it.at)).abs() < QUIET_S);
-    let was_silent = last.is_some_and(|event| event.what.ends_with(SILENT));
-    let change = match (was_silent, remote.answered_by.is_none()) {
-        (false, true) if !is_recent => SILENT,
-        (true, false) => "responds again",
-        _ => return None,
-    };
-    let what = format!("{SOURCE}, {:.200}, {change}", remote.address);
+    let was_silent = last.is_some_and(|it| it.kind() == EventKind::Source { responds: false });
+    let responds = remote.answered_by.is_some();
+    let is_due = if responds { was_silent } else { !was_silent && !is_recent };
+    if !is_due {
+        return None;
+    }
+    let what = source_text(&remote.address, responds);
     Some(Command::NoteEvent { event: Event::of_member(member, what, at) })
 }
 
@@ -56,7 +55,8 @@ mod tests {
                 cluster.apply_of(1, 4, command);
             }
         }
-        let events = cluster.events.iter().map(|it| (&it.at[14..19], it.what.ends_with(SILENT)));
+        let silent = EventKind::Source { responds: false };
+        let events = cluster.events.iter().map(|it| (&it.at[14..19], it.kind() == silent));
         assert_eq!(Vec::from_iter(events), [("00:20", true), ("01:00", false), ("02:40", true)]);
     }
 }

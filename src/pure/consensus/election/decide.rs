@@ -17,6 +17,7 @@ use crate::cluster::state::{Decision, Verdict};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 use crate::postgres::wal::lsn::Lsn;
+use crate::stored::verdict::WITHOUT_HANDOVER;
 
 /// Returns the best member among the responders, and the decision with its reasons.
 pub fn decide(
@@ -89,7 +90,7 @@ fn ranked<'a>(
         let facts = ctx.cluster.member_named(&verdict.member).and_then(|(id, _)| fresh(id));
         if facts.is_some_and(lacks_wal) {
             verdict.rule = LACKS_HANDOVER.into();
-            verdict.inputs = "lacks_handover=true".into();
+            verdict.inputs = WITHOUT_HANDOVER.into();
         }
     }
     (winner, verdicts)

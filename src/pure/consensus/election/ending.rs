@@ -5,7 +5,7 @@
 use super::leader_seen::LeaderSeen;
 use crate::cluster::RaftId;
 use crate::cluster::cutover::{Change, Step, SwitchKind};
-use crate::cluster::failover::cause::{Cause, error_in, has_unused_timeline};
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::lease_history::{self, last_winner};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::command::Command;
@@ -14,6 +14,7 @@ use crate::cluster::state::{ClusterState, Decision, Purpose};
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
+use crate::stored::lease_reason::Reason;
 
 /// The end of a lease, with the details that only the explanation of the next decision uses.
 #[derive(Clone, Debug, Default)]
@@ -49,8 +50,8 @@ impl Ending {
         let (Command::LeaseOver { reason, .. } | Command::Release { reason, .. }) = command else {
             return None;
         };
-        let (_, text) = Cause::of_reason(reason);
-        let error = error_in(text).or((end.cause == Cause::Unknown).then_some(text));
+        let Reason { text, error, has_unused_timeline, .. } = Reason::decode(reason);
+        let error = error.or((end.cause == Cause::Unknown).then_some(text));
         // A rolling restart makes its own requests.
         let is_rolling = cluster.rollout.as_ref().is_some_and(|it| it.is_active());
         let named = cluster.failover.as_ref().and_then(|it| it.candidate.as_ref());
@@ -69,7 +70,7 @@ impl Ending {
             error: error.map(str::to_owned),
             cutover: None,
             selected,
-            has_unused_timeline: is_release && has_unused_timeline(reason),
+            has_unused_timeline: is_release && has_unused_timeline,
         })
     }
 }
@@ -81,7 +82,7 @@ impl Ending {
 /// describe. A switchover, a clean stop and the failover of an unreachable primary need none.
 pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Command {
     if let Command::Release { reason, shutdown, .. } = &mut command
-        && matches!(Cause::of_reason(reason).0, Cause::StartFailed | Cause::Failover)
+        && matches!(Reason::decode(reason).cause, Cause::StartFailed | Cause::Failover)
     {
         // The shutdown checkpoint in reverted data is not the end of what the primary wrote.
         shutdown.take_if(|it| Some((it.timeline, it.optime)) < seen.observations(ctx).position);
@@ -171,9 +172,7 @@ fn add_positions(ctx: &Context, gossip: &Gossip, decision: &mut Decision) {
         let id = ctx.cluster.member_named(&verdict.member).map(|(id, _)| id);
         let facts = id.and_then(|id| gossip.recent(ctx, id));
         if let Some(sql) = facts.and_then(|facts| facts.sql.as_ref()) {
-            let (timeline, position) = (sql.timeline, sql.position());
-            let inputs = format!("timeline={timeline} position={position} {}", verdict.inputs);
-            verdict.inputs = inputs.trim_end().to_owned();
+            verdict.add_position(sql.timeline, sql.position());
         }
     }
 }

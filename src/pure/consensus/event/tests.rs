@@ -1,4 +1,5 @@
 use super::*;
+use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::phases::Phases;
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::{Decision, Purpose, Verdict};

@@ -14,13 +14,13 @@ use raft::{GetEntriesContext, Storage};
 use serde_json::Value;
 
 use crate::cluster::RaftId;
-use crate::cluster::state::legacy::Applier;
 use crate::cluster::state::{ClusterState, Decision, Member};
 use crate::consensus::membership::founding::FoundingRecord;
 use crate::consensus::raft::encoding::{Decoded, decode};
 use crate::consensus::raft::entry::{Admission, change_of, payload};
 use crate::consensus::raft::log::MemoryLog;
 use crate::problem::{Problem, ResultExt};
+use crate::stored::legacy::Applier;
 
 /// The separator between a cluster's original ID and the suffix added by a recovery.
 const RECOVERY_SEPARATOR: char = '+';

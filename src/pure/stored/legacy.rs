@@ -12,10 +12,10 @@
 //! same on all members.
 mod rules;
 
-use super::command::{Command, Outcome};
-use super::{ClusterState, HistoryRow, Member};
 use crate::cluster::RaftId;
 use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::{ClusterState, HistoryRow, Member};
 use crate::config::HISTORY_MAX;
 use crate::postgres::wal::timeline_history::Switch;
 

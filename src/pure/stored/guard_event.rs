@@ -1,14 +1,13 @@
 //! Records the guard's finished episodes in the cluster's event log, and reads them from there.
 //!
-//! An episode is stored as an audit event, which every version since 0.2.0 can apply. A stall
-//! therefore never prevents a downgrade. No other file decodes the text of these events.
+//! An episode is stored as the sentence of an audit event.
 use serde::Serialize;
 
-use super::episode::{Cause, Episode, RESUMED, SUSPENDED};
 use crate::cluster::Millis;
 use crate::cluster::state::ClusterState;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::events::Event;
+use crate::suspension::episode::{Cause, Episode, RESUMED, SUSPENDED};
 
 /// One suspension or stop of PostgreSQL by the guard of a member.
 #[derive(Clone, Debug, PartialEq, Serialize)]
