@@ -438,7 +438,9 @@ fn frames(release: &str, kind: u8) -> Vec<Vec<u8>> {
 
 #[test]
 fn handshakes_of_all_releases_are_parsed() {
-    for (release, protocol) in [("0.1.0", 1), ("0.2.0", 3), ("0.4.0", 4), ("0.6.0", 5)] {
+    for (release, protocol) in
+        [("0.1.0", 1), ("0.2.0", 3), ("0.4.0", 4), ("0.6.0", 5), ("0.10.0", 5)]
+    {
         let hello: Hello = serde_json::from_slice(&frames(release, HELLO)[0]).expect("a handshake");
         assert_eq!((hello.magic.as_str(), hello.version), ("surus", protocol));
     }
@@ -457,18 +459,20 @@ fn messages_of_0_2_0_are_accepted() {
 }
 
 #[tokio::test]
-async fn handshake_of_0_1_0_is_rejected_with_upgrade_steps() {
-    let mut node = node_with(hello(1), None, free_ports(1)[0]).await;
-    let handshake = &frames("0.1.0", HELLO)[0];
-    let length = u32::try_from(handshake.len() + 1).expect("a short frame").to_be_bytes();
-    let mut socket = TcpStream::connect(node.peers.local_addr()).expect("the node listens");
-    socket.write_all(&[&length[..], &[HELLO], handshake].concat()).expect("sent");
-    let refusal = |event| match event {
-        PeerEvent::Refused { reason, .. } => Some(reason.to_string()),
-        _ => None,
-    };
-    let reason = node.expect(refusal).await;
-    assert!(reason.contains("Surus 0.1.0") && reason.contains("stop all nodes"), "{reason}");
+async fn handshakes_of_old_protocols_are_refused_with_the_remedy() {
+    for release in ["0.1.0", "0.2.0", "0.4.0"] {
+        let mut node = node_with(hello(1), None, free_ports(1)[0]).await;
+        let handshake = &frames(release, HELLO)[0];
+        let length = u32::try_from(handshake.len() + 1).expect("a short frame").to_be_bytes();
+        let mut socket = TcpStream::connect(node.peers.local_addr()).expect("the node listens");
+        socket.write_all(&[&length[..], &[HELLO], handshake].concat()).expect("sent");
+        let refusal = |event| match event {
+            PeerEvent::Refused { reason, .. } => Some(reason.to_string()),
+            _ => None,
+        };
+        let reason = node.expect(refusal).await;
+        assert!(reason.contains("to 0.10.0 first, or stop all members"), "{release}: {reason}");
+    }
 }
 
 #[test]

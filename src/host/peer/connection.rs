@@ -14,7 +14,7 @@ use super::handshake::{self, Established, HelloUpdate, check_credentials};
 use super::hello::{self, Hello, NONCE_BYTES};
 use super::identity::{Own, PeerCredentials, Session};
 use super::queue::Queue;
-use super::report_delta::{self, LastReport};
+use super::report_delta::LastReport;
 use super::routes::Routes;
 use super::tls::Tls;
 use super::wire::{HANDSHAKE_BYTES_MAX, Reader, Wire, Writer};
@@ -118,11 +118,10 @@ async fn run(
 ) -> String {
     let Established { hello, shown, session, reader, writer, own, .. } = live;
     let context = ConnectionContext { own: own.clone(), ..context };
-    let sent = (hello.version >= report_delta::VERSION_MIN).then(LastReport::default);
     let peer = Peer { hello, shown, session };
     tokio::select! {
         why = read(reader, peer, inbound, context) => why,
-        why = write(writer, queue, sent, (own, session)) => why,
+        why = write(writer, queue, (own, session)) => why,
     }
 }
 
@@ -282,13 +281,13 @@ fn confirm(
     }
 }
 
-/// Writes until the connection fails. `sent` is `None` if the peer needs every report in full.
+/// Writes until the connection fails.
 async fn write(
     mut writer: Writer,
     queue: Option<Arc<Queue>>,
-    mut sent: Option<LastReport>,
     (mut own, session): (watch::Receiver<Own>, Session),
 ) -> String {
+    let mut sent = LastReport::default();
     loop {
         let outcome = tokio::select! {
             changed = own.changed() => {
@@ -312,15 +311,11 @@ async fn write_all(
     writer: &mut Writer,
     first: Frame,
     queue: &Option<Arc<Queue>>,
-    sent: &mut Option<LastReport>,
+    sent: &mut LastReport,
 ) -> std::io::Result<()> {
     let mut next = Some(first);
     while let Some(frame) = next {
-        let wire = match sent {
-            Some(last) => last.encode(frame),
-            None => Wire::Payload(frame),
-        };
-        writer.feed(&wire).await?;
+        writer.feed(&sent.encode(frame)).await?;
         next = queue.as_ref().and_then(|queue| queue.try_next());
     }
     writer.flush().await

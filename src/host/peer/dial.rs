@@ -1,5 +1,4 @@
 //! Outbound peer connections. One task per address connects, handshakes, sends and reconnects.
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +14,6 @@ use super::handshake::{self, Established, Failure, HANDSHAKE_TIMEOUT};
 use super::hello::{self, End};
 use super::outage::{PROBE_INTERVAL, Socket, await_reachable};
 use super::queue::Queue;
-use super::tls::{self, Opened};
 use super::{PeerEvent, set_socket_options};
 use crate::daemon::panics::contain;
 use crate::log::rate_limit::REPEAT_AFTER;
@@ -182,22 +180,10 @@ async fn introduce(dial: &Dial, stream: TcpStream, access: &Access) -> Result<Li
     let demand = access.admits(address.ip(), &dial.around.known.borrow());
     let demand = demand.map_err(Failure::Refused)?;
     dial.around.routes.dialled(address.ip());
-    let (opened, context) = (open(dial, address, stream), &dial.around);
+    let (opened, context) = (dial.around.tls.connect(stream), &dial.around);
     let side = (context.own.clone(), &context.known);
     let live = handshake::perform(opened, End::Dialled, side, &demand, HANDSHAKE_TIMEOUT).await?;
     Ok(Link { live, socket })
-}
-
-/// Starts TLS on a connection, or opens a plain connection if the peer's version predates TLS.
-async fn open(dial: &Dial, address: SocketAddr, stream: TcpStream) -> io::Result<Opened> {
-    match dial.around.tls.connect(stream).await {
-        Err(error) if tls::peer_lacks_tls(&error) => {
-            let stream = TcpStream::connect(address).await?;
-            set_socket_options(&stream);
-            Ok(Opened::plain(stream))
-        }
-        outcome => outcome,
-    }
 }
 
 /// Runs a connection from `Up` to `Down`. Returns `None` if the task should stop. `access` is the

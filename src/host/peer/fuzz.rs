@@ -70,11 +70,13 @@ fn connected(input: &[u8]) -> io::Result<(TcpStream, UnixStream)> {
 }
 
 async fn opened(stream: TcpStream, dials: bool, is_plain: bool) -> io::Result<Opened> {
-    match (dials, is_plain) {
-        (true, true) => Ok(Opened::plain(stream)),
-        (true, false) => TLS.connect(stream).await,
-        (false, _) => TLS.accept(stream).await,
-    }
+    let opened = match (dials, is_plain) {
+        (true, true) => Opened::plain(stream),
+        (true, false) => TLS.connect(stream).await?,
+        (false, _) => TLS.accept(stream).await?,
+    };
+    // The fuzzer cannot complete a TLS handshake, and the steps after the `Hello` require a binding.
+    Ok(Opened { binding: Some([5; 32]), ..opened })
 }
 
 /// Fuzzes a certificate with the proof of possession of its key.

@@ -69,7 +69,7 @@ pub(crate) struct HelloFrame {
     card: HelloUpdate,
     nonce: Vec<u8>,
     password: bool,
-    /// Absent if the sender's version predates TLS. Only such nodes may use plain text.
+    /// Always true. Surus 0.10.0 accepts a connection in plain text from a peer that omits it.
     #[serde(default)]
     tls: bool,
     /// Whether the sender requires a certificate.
@@ -78,7 +78,7 @@ pub(crate) struct HelloFrame {
     /// Proof of the sender's join token. Absent unless the sender is joining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     token: Option<Proof>,
-    /// See [`Own::addresses`]. Absent before version 5 of the protocol.
+    /// See [`Own::addresses`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     addresses: Vec<IpAddr>,
 }
@@ -88,7 +88,7 @@ pub(crate) struct HelloFrame {
 pub struct HelloUpdate {
     #[serde(flatten)]
     pub hello: Hello,
-    /// Absent if the sender's version predates node keys.
+    /// The proofs of the sender's node keys.
     #[serde(default)]
     pub keys: Vec<Proof>,
 }

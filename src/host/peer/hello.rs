@@ -7,6 +7,7 @@ use serde_json::Value;
 use sha2::Sha256;
 
 use super::access::{Key, Keys};
+use surus_pure::cluster::membership::release;
 use surus_pure::consensus::recovery::quorum_loss::original_id;
 use surus_pure::consensus::recovery::snapshot_file::Voucher;
 use surus_pure::problem::{Problem, problem};
@@ -15,8 +16,6 @@ use surus_pure::problem::{Problem, problem};
 pub const MAGIC: &str = "surus";
 /// Newest supported peer protocol version. Two nodes use the newest version that both support.
 pub const VERSION: u32 = 5;
-/// Oldest supported version: that of Surus 0.2.0 and 0.3.0, which allows rolling upgrades.
-const VERSION_OLDEST: u32 = 3;
 const PROOF_BYTES: usize = 32;
 /// Maximum number of verified proofs: one for `raft.password` and one for the previous password.
 const PROOFS_MAX: usize = 2;
@@ -60,7 +59,7 @@ impl Hello {
         Hello {
             magic: MAGIC.to_owned(),
             version: VERSION,
-            version_oldest: (VERSION_OLDEST < VERSION).then_some(VERSION_OLDEST),
+            version_oldest: None,
             scope: scope.to_owned(),
             cluster_id: None,
             cluster_epoch: 0,
@@ -112,12 +111,11 @@ fn check_versions(own: &Hello, peer: &Hello) -> Result<(), Problem> {
     if oldest(newer) <= older.version {
         return Ok(());
     }
-    if older.version == 1 {
-        return Err(problem!(
-            "{} runs Surus 0.1.0, which cannot be upgraded node by node: stop all nodes, install \
-             the new version on each, then start them (see CHANGELOG.md)",
-            clip(&older.name)
-        ));
+    if peer.version < own.version {
+        let (name, version) = (clip(&peer.name), peer.version);
+        return Err(release::refusal(&format!(
+            "{name} uses version {version} of the peer protocol"
+        )));
     }
     Err(problem!(
         "{} uses version {} of the peer protocol, but {} requires at least version {}; upgrade \

@@ -13,8 +13,6 @@ use super::frame::Frame;
 use super::wire::Wire;
 use surus_pure::problem::Problem;
 
-/// The first version of the peer protocol that has deltas.
-pub const VERSION_MIN: u32 = 4;
 /// The start of a serialized `PeerMessage::Facts`.
 const REPORT_PREFIX: &[u8] = br#"{"facts":"#;
 /// Maximum size in bytes of a report that takes part in deltas. It bounds the memory of a

@@ -6,9 +6,8 @@
 //! 9266). A man in the middle has two separate sessions, so a proof from one is invalid in the
 //! other.
 //!
-//! Nodes that predate TLS close the connection and are then contacted in plain text. This cannot be
-//! used to downgrade two TLS-capable nodes, because the proof also covers both `Hello` messages,
-//! which state whether the sender supports TLS.
+//! An inbound connection may be in plain text, so that a node of Surus 0.1.0 can be named and told
+//! how to upgrade. The handshake refuses every such connection.
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -41,7 +40,7 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const PUBLIC: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
 const PRIVATE: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// An encrypted stream, or a plain stream to a node that predates TLS.
+/// An encrypted stream, or the plain stream of a client that will be refused.
 pub type Stream = Either<TcpStream, TlsStream<TcpStream>>;
 
 /// A connection before the `Hello` exchange.
@@ -89,7 +88,7 @@ impl Tls {
     /// Starts TLS on an outbound connection.
     ///
     /// # Errors
-    /// Use `peer_lacks_tls` to recognize the errors from a node that does not support TLS.
+    /// Returns an error if the TLS handshake fails.
     pub async fn connect(&self, stream: TcpStream) -> io::Result<Opened> {
         let name = ServerName::try_from("surus").expect("the constant is a valid server name");
         let stream = self.connector.connect(name, stream).await?;
@@ -141,12 +140,6 @@ impl ResolvesServerCert for OwnKey {
     fn only_raw_public_keys(&self) -> bool {
         true
     }
-}
-
-/// Returns true if the peer closed the connection after the first message, as pre-TLS nodes do.
-pub fn peer_lacks_tls(error: &io::Error) -> bool {
-    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
-    matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)
 }
 
 fn server(provider: Arc<CryptoProvider>, own: Arc<OwnKey>) -> Result<ServerConfig, Error> {

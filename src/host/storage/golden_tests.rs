@@ -14,6 +14,7 @@ use tempfile::TempDir;
 use super::journal::Journal;
 use super::raft_log::{Loaded, SledLog};
 use crate::testing::golden;
+use surus_pure::cluster::membership::release::check_peer;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::consensus::message::PeerMessage;
 use surus_pure::consensus::raft::encoding::{check, encode};
@@ -128,6 +129,24 @@ fn peer_messages_of_0_10_0_encode_to_the_same_value() {
             assert_eq!(json!(message), line.parse::<Value>().expect("valid JSON"), "{name}");
         }
     }
+}
+
+/// These releases have the same handshake, so only a report shows which of them a peer runs.
+/// Spec: CON-20.
+#[test]
+fn reports_of_releases_before_0_10_0_are_refused() {
+    let mut refused = BTreeSet::new();
+    for release in RELEASES {
+        for path in files(&golden(release), ".jsonl") {
+            for line in read(&path).lines() {
+                let message = serde_json::from_str(line).expect("the message decodes");
+                if let PeerMessage::Facts(facts) = message {
+                    refused.extend(check_peer(&facts.name, &facts.version).err().map(|_| release));
+                }
+            }
+        }
+    }
+    assert_eq!(Vec::from_iter(refused), ["0.6.0", "0.7.0", "0.8.0", "0.9.0"]);
 }
 
 /// Decodes a journal record with its knowledge and its input.

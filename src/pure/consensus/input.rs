@@ -236,7 +236,8 @@ impl Consensus {
     /// Handles a Raft message. A message for a node that previously used this address under another
     /// ID is dropped. As an invitation, it would keep this node out of the cluster forever.
     fn raft_message(&mut self, from: RaftId, message: Message) {
-        if message.to != self.own.id || self.cluster().removed.contains(&from) {
+        let is_excluded = self.cluster().removed.contains(&from) || self.gossip.is_refused(from);
+        if message.to != self.own.id || is_excluded {
             return;
         }
         if self.joining.is_outside() {
@@ -340,6 +341,17 @@ impl Consensus {
         if !self.gossip.may_send(&context_of!(self), from, &message) {
             return;
         }
+        if let PeerMessage::Facts(report) = &message
+            && report.raft_id == from
+        {
+            self.gossip.check_release(&mut self.out, report);
+        }
+        if !self.gossip.is_refused(from) {
+            self.dispatch_peer_message(from, message);
+        }
+    }
+
+    fn dispatch_peer_message(&mut self, from: RaftId, message: PeerMessage) {
         match message {
             PeerMessage::Facts(facts) if facts.raft_id == from => self.receive(facts),
             PeerMessage::Facts(_) => {}

@@ -154,63 +154,28 @@ async fn replayed_handshake_is_rejected() {
     assert_eq!(frames(&mut b).await, []);
 }
 
-/// The relay blocks TLS. In the later cases it also removes the TLS flag from the handshakes.
 /// Spec: SEC-10, SEC-17.
 #[tokio::test]
-async fn tls_nodes_cannot_be_downgraded_to_plain_text() {
-    let is_tls = |bytes: &[u8]| bytes.first() == Some(&0x16);
-    let blocked: Change = Arc::new(move |bytes| if is_tls(&bytes) { vec![] } else { bytes });
-    let blanked: Change = Arc::new(move |bytes| match is_tls(&bytes) {
-        true => vec![],
-        false => without(bytes, br#""tls":true"#),
-    });
-    let cases = [(&blocked, unchanged()), (&blanked, unchanged()), (&blanked, blanked.clone())];
-    for (sent, answered) in cases {
-        let mut a = node_with(hello(1), PASSWORD, 0).await;
-        let mut b = node_with(hello(2), PASSWORD, 0).await;
-        let between = relay(&b, sent.clone(), answered).await;
-        a.peers.set_targets(vec![between]);
-        let reasons = [a.expect_refused().await, b.expect_refused().await];
-        let known = |reason: &String| {
-            reason.contains("in plain text") || reason.contains("connection is being intercepted")
-        };
-        assert!(reasons.iter().all(known), "{reasons:?}");
+async fn node_whose_tls_handshake_is_blocked_dials_with_tls_again() {
+    let a = node_with(hello(1), PASSWORD, 0).await;
+    let (listener, addr, _) = listen(&a).await;
+    a.peers.set_targets(vec![addr]);
+    for _ in 0..3 {
+        let (mut dialed, _) = listener.accept().await.expect("dialled");
+        assert_eq!(dialed.read_u8().await.expect("a first byte"), 0x16);
     }
 }
 
-/// Returns the handshake with this key-value pair and the preceding comma overwritten by spaces.
-fn without(mut bytes: Vec<u8>, pair: &[u8]) -> Vec<u8> {
-    if let Some(at) = bytes.windows(pair.len()).position(|window| window == pair) {
-        bytes[at - 1..at + pair.len()].fill(b' ');
-    }
-    bytes
-}
-
-/// Sends the handshake of a passwordless pre-TLS node, which is the same for dialer and acceptor.
-async fn send_plain_handshake(socket: &mut TcpStream, id: u64) {
-    let mut handshake = serde_json::to_value(hello(id)).expect("the handshake is serializable");
+/// Spec: SEC-10, SEC-17.
+#[tokio::test]
+async fn handshake_in_plain_text_is_refused() {
+    let mut a = node_with(hello(1), None, 0).await;
+    let mut socket = TcpStream::connect((a.addr.host.as_str(), a.addr.port)).await.expect("open");
+    let mut handshake = serde_json::to_value(hello(2)).expect("the handshake is serializable");
     handshake["nonce"] = serde_json::json!(vec![7; 32]);
     handshake["password"] = false.into();
     let encoded = [wire(1, handshake.to_string().as_bytes()), wire(3, &[])].concat();
     socket.write_all(&encoded).await.expect("the write succeeds");
-}
-
-/// During a rolling upgrade, pre-TLS nodes both dial and are dialed.
-/// Spec: SEC-17.
-#[tokio::test]
-async fn pre_tls_nodes_connect_in_plain_text() {
-    let mut a = node_with(hello(1), None, 0).await;
-    let mut old = TcpStream::connect((a.addr.host.as_str(), a.addr.port)).await.expect("open");
-    send_plain_handshake(&mut old, 2).await;
-    old.write_all(&wire(5, b"old")).await.expect("the write succeeds");
-    assert_eq!(a.expect_frame().await, (2, Frame::Raft(b"old".to_vec())));
-
-    let (listener, addr, _) = listen(&a).await;
-    a.peers.set_targets(vec![addr]);
-    let (mut dialed, _) = listener.accept().await.expect("dialled");
-    assert_eq!(dialed.read_u8().await.expect("a first byte"), 0x16);
-    drop(dialed);
-    let (mut dialed, _) = listener.accept().await.expect("dialed again");
-    send_plain_handshake(&mut dialed, 2).await;
-    assert_eq!(a.expect_up().await, hello(2));
+    let reason = a.expect_refused().await;
+    assert!(reason.contains("in plain text"), "{reason}");
 }

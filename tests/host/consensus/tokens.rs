@@ -162,7 +162,6 @@ async fn members_authenticate_by_key_alone() {
     assert!(member.expect_refused().await.contains("no raft.password in common"));
 }
 
-/// A peer that closes during the TLS handshake is redialed in plain text, like an older version.
 #[tokio::test]
 async fn joining_node_sends_nothing_in_plain_text() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind the listener");
@@ -170,13 +169,10 @@ async fn joining_node_sends_nothing_in_plain_text() {
     joiner
         .peers
         .set_targets(vec![local(listener.local_addr().expect("the listener is bound").port())]);
-    let (mut dialled, _) = listener.accept().await.expect("dialled");
-    assert_eq!(dialled.read_u8().await.expect("a first byte"), 0x16);
-    drop(dialled);
-    let (mut dialled, _) = listener.accept().await.expect("dialled again");
-    let mut received = Vec::new();
-    dialled.read_to_end(&mut received).await.expect("the joining node closes the connection");
-    assert!(received.is_empty(), "{} bytes", received.len());
+    for _ in 0..2 {
+        let (mut dialled, _) = listener.accept().await.expect("dialled");
+        assert_eq!(dialled.read_u8().await.expect("a first byte"), 0x16);
+    }
 }
 
 /// The key that a member had when the token was issued may have been compromised since.

@@ -69,7 +69,7 @@ fn request_join(net: &mut Net, id: u64, token: Option<u8>) {
 
 /// Sends the join requests with the given member description.
 fn request_join_as(net: &mut Net, id: u64, member: Member, token: Option<u8>) {
-    let (raft_addr, version) = (String::from("localhost:9000"), "0.2.0".into());
+    let (raft_addr, version) = (String::from("localhost:9000"), "0.10.0".into());
     let member = Member { raft_addr, version, ..member };
     for i in 0..3 {
         let message = PeerMessage::join(id, member.clone()).with_verified_token(id, token.map(key));
@@ -109,7 +109,7 @@ fn oversized_join_request_is_rejected() {
     let mut net = with_token(TokenRole::Any);
     let member = |bytes: usize| {
         let (name, api_url) = (String::from("n900"), "x".repeat(bytes));
-        let (raft_addr, version) = (String::from("localhost:9000"), "0.2.0".into());
+        let (raft_addr, version) = (String::from("localhost:9000"), "0.10.0".into());
         Member { name, api_url, raft_addr, version, ..Member::default() }
     };
     let rest = 65_536 - serde_json::to_vec(&member(0)).expect("the member is serializable").len();
@@ -176,7 +176,7 @@ fn returning_member_finds_new_members_without_token() {
     net.kill(away);
     net.run(1000);
     let (name, raft_addr) = (String::from("n3"), String::from("127.0.0.1:9003"));
-    let member = Member { name, raft_addr, version: "0.2.0".into(), ..Member::default() };
+    let member = Member { name, raft_addr, version: "0.10.0".into(), ..Member::default() };
     net.cores[3].set_member(member.clone());
     net.up[3] = true;
     net.connect(3);

@@ -118,8 +118,8 @@ pub(crate) fn validate_hello(
     is_encrypted: bool,
 ) -> Result<(), Problem> {
     hello::check(own, &peer.card.hello)?;
-    if peer.tls && !is_encrypted {
-        return Err("both nodes support TLS, but this connection is in plain text".into());
+    if !is_encrypted {
+        return Err("this connection is in plain text, but nodes must use TLS".into());
     }
     if peer.nonce.len() != NONCE_BYTES {
         return Err("the peer's nonce has the wrong size".into());

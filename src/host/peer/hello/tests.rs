@@ -9,11 +9,6 @@ fn own() -> Hello {
 
 #[test]
 fn incompatible_peers_are_refused() {
-    assert_eq!(own().version_oldest.unwrap_or(VERSION), VERSION_OLDEST);
-    assert!(
-        own().version_oldest != Some(VERSION),
-        "the field is absent if there is no older version"
-    );
     let check =
         |own: &Hello, peer: &Hello| check(own, peer).and_then(|()| check_cluster(own, peer));
     let changes: [fn(&mut Hello); 6] = [
@@ -45,12 +40,19 @@ fn version_mismatch_names_the_node_to_upgrade() {
         ..own()
     };
     let outcome = |one: &Hello, other: &Hello| check(one, other).map_err(|why| why.to_string());
-    let (old, new) = (at("a", 3, None), at("b", 5, Some(3)));
+    let (old, new) = (at("a", 5, None), at("b", 6, Some(5)));
     assert_eq!((outcome(&old, &new), outcome(&new, &old)), (Ok(()), Ok(())));
-    let new = at("b", 5, Some(4));
-    let why = "a uses version 3 of the peer protocol, but b requires at least version 4; upgrade surus \
+    let why = "a uses version 5 of the peer protocol, but b requires at least version 6; upgrade surus \
          on a";
-    assert_eq!((outcome(&old, &new), outcome(&new, &old)), (Err(why.into()), Err(why.into())));
+    assert_eq!(outcome(&old, &at("b", 6, None)), Err(why.into()));
+    for (version, oldest) in [(1, None), (3, None), (4, Some(3))] {
+        let why = outcome(&own(), &at("c", version, oldest)).expect_err("an old protocol");
+        assert!(
+            why.starts_with(&format!("c uses version {version} of the peer protocol")),
+            "{why}"
+        );
+        assert!(why.contains("to 0.10.0 first, or stop all members"), "{why}");
+    }
 }
 
 #[test]

@@ -155,11 +155,10 @@ async fn counting_relay(port: u16) -> (HostPort, Arc<AtomicU64>) {
     (addr, count)
 }
 
-/// Returns the size with TLS of a repeated report, on each of two consecutive connections to a node
-/// with this protocol version.
-async fn repeated_report_bytes(version: u32) -> Vec<u64> {
+/// Returns the size with TLS of a repeated report, on each of two consecutive connections.
+async fn repeated_report_bytes() -> Vec<u64> {
     let (sender, mut sender_events) = start(Hello::new("s", 1, "n1", "n1:1")).await;
-    let (receiver, mut events) = start(Hello { version, ..Hello::new("s", 2, "n2", "n2:1") }).await;
+    let (receiver, mut events) = start(Hello::new("s", 2, "n2", "n2:1")).await;
     let mut sizes = Vec::new();
     for _ in 0..2 {
         let (addr, count) = counting_relay(receiver.local_addr().port()).await;
@@ -183,15 +182,8 @@ async fn repeated_report_bytes(version: u32) -> Vec<u64> {
 
 #[tokio::test]
 async fn connection_carries_only_changes() {
-    let sizes = repeated_report_bytes(VERSION_MIN).await;
+    let sizes = repeated_report_bytes().await;
     assert!(sizes.iter().all(|bytes| *bytes <= 70), "{sizes:?}");
-}
-
-/// Surus 0.2.0 and 0.3.0 close the connection at a frame of an unknown kind.
-#[tokio::test]
-async fn older_peer_receives_full_reports() {
-    let sizes = repeated_report_bytes(VERSION_MIN - 1).await;
-    assert!(sizes.iter().all(|bytes| *bytes > 5_000), "{sizes:?}");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 pub(crate) mod admission;
 pub mod known_keys;
 pub mod node_key;
+pub mod release;
 pub mod removal;
 pub mod tokens;
 pub(crate) mod votes;

@@ -6,6 +6,7 @@ use super::description::{check_addresses, check_size, uses_recorded_addresses};
 use crate::cluster::RaftId;
 use crate::cluster::membership::known_keys::removed;
 use crate::cluster::membership::node_key::NodeKey;
+use crate::cluster::membership::release::check_peer;
 use crate::cluster::state::Member;
 use crate::cluster::state::command::Command;
 use crate::consensus::context::Context;
@@ -93,7 +94,7 @@ fn rejection_reason(
     token: Option<NodeKey>,
 ) -> Option<Problem> {
     // The size is checked first, because the other messages quote the node's name.
-    if let Err(why) = check_size(member) {
+    if let Err(why) = check_size(member).and_then(|()| check_peer(&member.name, &member.version)) {
         return Some(why);
     }
     if ctx.cluster.removed.contains(&id) {
@@ -219,7 +220,7 @@ mod tests {
     fn member_with_new_address_keeps_its_key() {
         let key = |number: u8| Some(NodeKey([number; 32]));
         let member = |id: RaftId, addr: &str, key| {
-            let (name, raft_addr, version) = (format!("n{id}"), addr.into(), "0.2.0".into());
+            let (name, raft_addr, version) = (format!("n{id}"), addr.into(), "0.10.0".into());
             Member { name, raft_addr, version, key, ..Member::default() }
         };
         let members = [(1, member(1, "a:1", key(1))), (2, member(2, "b:1", key(2)))].into();
@@ -246,7 +247,7 @@ mod tests {
         let key = Some(NodeKey([7; 32]));
         let member = |id: RaftId, key| {
             let (name, raft_addr) = (format!("n{id}"), format!("n{id}:1"));
-            Member { name, raft_addr, version: "0.2.0".into(), key, ..Member::default() }
+            Member { name, raft_addr, version: "0.10.0".into(), key, ..Member::default() }
         };
         let written = |known| {
             let members = [(1, member(1, known))].into();
@@ -260,6 +261,19 @@ mod tests {
             Admission::read(change.get_context()).expect("the entry admits n2").member.key
         };
         assert_eq!((written(None), written(key)), (None, key));
+    }
+
+    /// A node that is not a member cannot report its release in any other way.
+    /// Spec: CON-20.
+    #[test]
+    fn joining_node_of_old_release_is_rejected() {
+        let example = Example::of(ClusterState::default());
+        let rejection = |version: &str| {
+            let member = Member { name: "n2".into(), version: version.into(), ..Member::default() };
+            rejection_reason(&example.at(1), 2, &member, None)
+        };
+        assert!(rejection("0.9.0").is_some_and(|why| why.says("to 0.10.0 first")));
+        assert_eq!(rejection("0.10.0"), None);
     }
 
     /// Otherwise two hosts with the same configuration file would keep replacing each other.

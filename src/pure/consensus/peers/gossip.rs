@@ -5,6 +5,7 @@
 //! each peer that connects. The arbiter collects the data for a failover separately.
 use std::collections::BTreeMap;
 
+use super::old_peers::OldPeers;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::service::Downtime;
 use crate::cluster::state::{CopyId, Member};
@@ -46,6 +47,7 @@ pub struct Gossip {
     pub(crate) books: BTreeMap<RaftId, Book>,
     /// Raft address of the last node whose join was rejected, which must be sent the reason.
     pub(crate) last_rejected_addr: Option<String>,
+    old_peers: OldPeers,
 }
 
 impl Gossip {
@@ -61,6 +63,7 @@ impl Gossip {
             asked_by: None,
             books: BTreeMap::new(),
             last_rejected_addr: None,
+            old_peers: OldPeers::default(),
         }
     }
 
@@ -129,7 +132,27 @@ impl Gossip {
         self.received.values().map(on).max().unwrap_or(0)
     }
 
+    /// Returns true if the node runs a release that is too old.
+    pub(crate) fn is_refused(&self, id: RaftId) -> bool {
+        self.old_peers.refusal(id).is_some()
+    }
+
+    /// Checks the release that a peer's report names. A refused peer is sent the reason, which
+    /// every release logs once.
+    pub(crate) fn check_release(&mut self, out: &mut Outbox, report: &Facts) {
+        self.old_peers.observe(out, report);
+        let id = report.raft_id;
+        if let Some((why, peer)) = self.old_peers.refusal(id).zip(self.greetings.get(&id)) {
+            let reason = why.to_string();
+            out.send(&peer.addr, PeerMessage::JoinRefused { reason, is_running: false });
+        }
+    }
+
+    /// Returns the address for messages to a node, or `None` if it is unknown or refused.
     pub fn addr_of(&self, ctx: &Context, id: RaftId) -> Option<String> {
+        if self.is_refused(id) {
+            return None;
+        }
         let on_handshake = self.greetings.get(&id).map(|g| g.addr.clone());
         on_handshake.or_else(|| ctx.cluster.members.get(&id).map(|m| m.raft_addr.clone()))
     }
@@ -162,7 +185,8 @@ impl Gossip {
     }
 
     pub fn send_to_all(&self, out: &mut Outbox, message: &PeerMessage) {
-        self.greetings.values().for_each(|peer| out.send(&peer.addr, message.clone()));
+        let peers = self.greetings.values().filter(|peer| !self.is_refused(peer.id));
+        peers.for_each(|peer| out.send(&peer.addr, message.clone()));
     }
 
     /// Handles a peer that connected or changed its handshake, and therefore needs this node's
@@ -242,6 +266,8 @@ impl Gossip {
         let waits = self.waits(&own);
         self.downtime.observe(ctx.now, ctx.ttl_ms(), &own, ctx.cluster.only_follows(ctx.dynamic));
         (own.raft_id, own.leaving) = (ctx.own.id, leaving);
+        let refusals = self.connected().filter_map(|id| self.old_peers.refusal(id));
+        own.remarks.extend(refusals.map(ToString::to_string));
         if let (Some(sql), Some(waits)) = (&mut own.sql, waits) {
             (sql.waits_since, sql.waits_for) = waits;
         }
@@ -309,6 +335,7 @@ impl Gossip {
     pub fn forget(&mut self, id: RaftId) {
         self.disconnected.remove(&id);
         self.received.remove(&id);
+        self.old_peers.forget(id);
     }
 }
 

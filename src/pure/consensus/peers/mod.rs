@@ -2,6 +2,7 @@
 pub(crate) mod dial_targets;
 pub mod gossip;
 pub(crate) mod links;
+mod old_peers;
 pub(crate) mod reach;
 pub(crate) mod relayed;
 pub(crate) mod trust;

@@ -1,5 +1,6 @@
 //! Tests which peers `raft.password` admits and which are confirmed.
-use std::io::{Read, Write};
+use surus_host::peer::Tls;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 
@@ -53,9 +54,9 @@ async fn password_change_closes_connections_using_old_password() {
 }
 
 /// Returns the types of the frames received until the connection closes.
-fn kinds(socket: &mut std::net::TcpStream) -> Vec<u8> {
+async fn kinds(mut socket: impl AsyncRead + Unpin) -> Vec<u8> {
     let mut all = Vec::new();
-    socket.read_to_end(&mut all).ok();
+    socket.read_to_end(&mut all).await.ok();
     let (mut rest, mut kinds) = (&all[..], Vec::new());
     while let Some((head, body)) = rest.split_first_chunk::<4>() {
         kinds.push(body[0]);
@@ -71,28 +72,19 @@ fn kinds(socket: &mut std::net::TcpStream) -> Vec<u8> {
 async fn acceptor_authenticates_only_after_valid_proof() {
     let b = node_with(hello(2), Some("batman"), 0).await;
     let addr = b.peers.local_addr();
-    let answers = |proof: Option<Vec<u8>>| {
-        tokio::task::spawn_blocking(move || {
-            let mut socket = std::net::TcpStream::connect(addr).expect("the node is listening");
-            let mut handshake =
-                serde_json::to_value(hello(1)).expect("the handshake is serializable");
-            handshake["nonce"] = serde_json::json!(vec![7; 32]);
-            handshake["password"] = true.into();
-            socket
-                .write_all(&wire(1, handshake.to_string().as_bytes()))
-                .expect("the write succeeds");
-            if let Some(proof) = proof {
-                socket.write_all(&wire(2, &proof)).expect("the write succeeds");
-            }
-            kinds(&mut socket)
-        })
+    let answers = async |proof: &[u8]| {
+        let socket = tokio::net::TcpStream::connect(addr).await.expect("the node is listening");
+        let mut socket = Tls::new().expect("a key").connect(socket).await.expect("TLS").stream;
+        let mut handshake = serde_json::to_value(hello(1)).expect("the handshake is serializable");
+        handshake["nonce"] = serde_json::json!(vec![7; 32]);
+        handshake["password"] = true.into();
+        let frames = [&wire(1, handshake.to_string().as_bytes()), proof].concat();
+        socket.write_all(&frames).await.expect("the write succeeds");
+        socket.flush().await.expect("the write succeeds");
+        kinds(socket).await
     };
-    assert_eq!(answers(None).await.expect("the task finishes"), [1], "only a handshake is sent");
-    assert_eq!(
-        answers(Some(vec![0; 32])).await.expect("the task finishes"),
-        [1, 4],
-        "a handshake and then a rejection"
-    );
+    assert_eq!(answers(&[]).await, [1], "only a handshake is sent");
+    assert_eq!(answers(&wire(2, &[0; 32])).await, [1, 4], "a handshake and then a rejection");
 }
 
 /// A node that knows the password can claim any ID in its handshake. Its messages are unconfirmed,
