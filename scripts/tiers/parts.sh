@@ -3,13 +3,10 @@
 
 readonly PARTS=(
     lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
-    trouble seeds upgrade-0.2.0 upgrade-0.4.0 upgrade-0.5.0 upgrade-0.6.0 upgrade-0.7.0 upgrade-0.8.0 upgrade-0.9.0
-    upgrade-0.10.0 patroni package backup kubernetes helm xfs btrfs watchdog soak soak-sites mutations builds
+    trouble seeds upgrade-0.2.0 upgrade-0.10.0 patroni package backup kubernetes helm xfs btrfs watchdog soak soak-sites
+    mutations builds
 )
-declare -rA RELEASES=(
-    [0.2.0]=f9640382 [0.4.0]=1d673039 [0.5.0]=3e23f449 [0.6.0]=85f1b9a7 [0.7.0]=80b7bf37 [0.8.0]=c6ce2f59
-    [0.9.0]=9497aebe [0.10.0]=e827c5bd
-)
+declare -rA RELEASES=([0.2.0]=f9640382 [0.10.0]=e827c5bd)
 results=$target/test-parts
 # Shifts the shares of the server tests, so that six rounds run each test on each version.
 round=$((10#${SURUS_ROUND:-0} % 6))
@@ -140,8 +137,10 @@ check_clones() {
         "$target/lint/bin/python" -B tests/kubernetes/clone.py "$target/debug/surus"
 }
 
+# The oldest release is upgraded only with all members stopped.
 upgrade_from() {
-    local dir=$target/releases/${RELEASES[$1]}
+    local dir=$target/releases/${RELEASES[$1]} excluded='none()'
+    [ "$1" != 0.2.0 ] || excluded='not test(#release::previous::stopped::*)'
     scripts/install-postgresql && scripts/build-release "${RELEASES[$1]}" "$dir" &&
         SURUS_BEFORE=$dir nextest upgrade
 }

@@ -103,20 +103,6 @@ fn commands_without_a_cluster_keep_their_exit_codes() {
     }
 }
 
-/// The scenarios whose expectations a later version does not meet, with that version.
-const RETIMED: [(&str, &str); 4] = [
-    // A suspended former primary restarts only when it learns that its lease has ended, so the
-    // promotion comes later.
-    ("leader_leads_again_and_is_cut_off_at_once.yaml", "0.6.0"),
-    // The stall exceeds the default `primary_suspend_timeout` of 30 s.
-    ("stall_of_all_links.yaml", "0.7.0"),
-    // The candidate has all WAL, and the lost release of the lease is repeated. The switchover
-    // therefore completes when the links return, instead of waiting for the lease to expire.
-    ("cut_off_while_it_stops_to_hand_over.yaml", "0.9.0"),
-    // The next leader reuses the timeline ID of the failed promotion.
-    ("deposed_leader_after_a_failed_promotion.yaml", "0.10.0"),
-];
-
 #[test]
 fn charts_and_scenarios_are_still_accepted() {
     let Some(release) = Release::from_environment() else { return };
@@ -128,10 +114,7 @@ fn charts_and_scenarios_are_still_accepted() {
         for file in files {
             let check = |program: &Path| run(program, dir.path(), &[command[0], command[1], &file]);
             let now = check(&Node::program());
-            let applies = |(name, since)| file.ends_with(name) && release.precedes(since);
-            let is_retimed =
-                RETIMED.into_iter().any(applies) && now.stdout.contains("expectation is broken");
-            if now.code != Some(0) && !is_retimed && check(&release.program).code == Some(0) {
+            if now.code != Some(0) && check(&release.program).code == Some(0) {
                 breaks.push((file, now));
             }
         }

@@ -9,10 +9,6 @@ use super::Release;
 use crate::harness::cluster::{Cluster, Node, Spec, merge};
 use crate::release::{Ended, run};
 
-/// The keys that a release accepted and this version deliberately does not, as CHANGELOG.md
-/// describes. 0.2.0 ran a Citus node as a plain server, and was silent about a `bootstrap.pg_hba`
-/// that `postgresql.pg_hba` replaces.
-const CORRECTIONS: [(&str, &str); 2] = [("0.2.0", "bootstrap.pg_hba"), ("0.2.0", "citus")];
 /// Phrases in the warnings about keys that are not read.
 const UNREAD: [&str; 4] = ["no effect", "unknown", "unused", "did you"];
 
@@ -47,8 +43,7 @@ fn keys_are_still_accepted_and_read() {
         }
     }
     assert!(compared > 60, "the release accepted only {compared} keys");
-    let corrected = CORRECTIONS.iter().filter(|(version, _)| *version == release.version);
-    assert_eq!(breaks, corrected.map(|(_, key)| key.to_string()).collect());
+    assert!(breaks.is_empty(), "no longer accepted or read: {breaks:#?}");
 }
 
 /// Returns the keys that `validate` reports errors for.

@@ -1,7 +1,9 @@
 //! Tests that run both the binary of an earlier release and the current binary.
 mod command_line;
 mod configuration;
-mod upgrade;
+mod fixture;
+mod rolling;
+mod stopped;
 
 use std::path::{Path, PathBuf};
 
