@@ -52,8 +52,6 @@ const PROMPT: &str = "an ordinary failover does not wait";
 enum Variant {
     Asynchronous,
     Synchronous,
-    /// A member runs 0.6.0, and the daemons do not restart after the lease has ended.
-    Mixed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -210,9 +208,8 @@ struct ElectionModel {
 impl ElectionModel {
     fn new(variant: Variant, mutation: Mutation) -> ElectionModel {
         let member = |id| {
-            let version = if variant == Variant::Mixed && id == SLOW { "0.6.0" } else { "0.7.0" };
-            let (version, key, witness) = (version.into(), Some(NodeKey([7; 32])), id == WITNESS);
-            (id, Member { name: name(id), version, key, witness, ..Member::default() })
+            let (key, witness) = (Some(NodeKey([7; 32])), id == WITNESS);
+            (id, Member { name: name(id), key, witness, ..Member::default() })
         };
         let is_synchronous = variant == Variant::Synchronous;
         let sync =
@@ -337,7 +334,7 @@ impl ElectionModel {
         let commits = state.commits_of(winner);
         match self.variant {
             Variant::Synchronous => commits >= state.commits_of(FAST),
-            Variant::Asynchronous | Variant::Mixed => commits >= owed && commits + 1 >= state.old,
+            Variant::Asynchronous => commits >= owed && commits + 1 >= state.old,
         }
     }
 }
@@ -365,8 +362,7 @@ impl Model for ElectionModel {
     fn actions(&self, state: &State, actions: &mut Vec<Action>) {
         let (is_held, is_running) = (state.cluster.lease.is_some(), !state.is_stopping);
         let may_report = is_held && is_running && state.reports < REPORTS_MAX;
-        let may_restart =
-            state.restarts < RESTARTS_MAX && (is_held || self.variant != Variant::Mixed);
+        let may_restart = state.restarts < RESTARTS_MAX;
         let all = [
             (Action::Commit, is_held && state.commits_of(PRIMARY) < COMMITS_MAX),
             (Action::Receive { by_both: false }, is_held),
@@ -467,12 +463,6 @@ fn asynchronous_election_keeps_the_loss_within_its_bounds() {
 #[test]
 fn synchronous_election_loses_no_acknowledged_commit() {
     check_model(Variant::Synchronous, Mutation::None).assert_properties();
-}
-
-/// Promise P2.
-#[test]
-fn election_with_an_older_member_keeps_the_loss_within_its_bounds() {
-    check_model(Variant::Mixed, Mutation::None).assert_properties();
 }
 
 #[test]

@@ -14,7 +14,7 @@ pub struct Upgrade {
 pub enum UpgradeTask {
     /// Show the version of each member and whether a downgrade is still possible
     Status,
-    /// Complete an upgrade from Surus 0.1.0 now; afterwards 0.1.0 cannot read the state
+    /// Wait until an upgrade from Surus 0.1.0 is final; afterwards 0.1.0 cannot read the state
     Finalize,
     /// Upgrade PostgreSQL to a new major version with pg_upgrade
     Postgresql(UpgradePostgresql),

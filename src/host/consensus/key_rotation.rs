@@ -40,8 +40,8 @@ impl Consensus {
         }
         if !self.core.cluster().has_keys() {
             return Err(
-                "the Raft log does not contain node keys yet; they are added ten minutes after \
-                 every member has been upgraded to 0.2.0 or later"
+                "the Raft log does not contain node keys yet; they are added as soon as a \
+                 majority is reachable"
                     .into(),
             );
         }

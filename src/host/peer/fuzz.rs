@@ -75,7 +75,7 @@ async fn opened(stream: TcpStream, dials: bool, is_plain: bool) -> io::Result<Op
         (true, false) => TLS.connect(stream).await?,
         (false, _) => TLS.accept(stream).await?,
     };
-    // The fuzzer cannot complete a TLS handshake, and the steps after the `Hello` require a binding.
+    // The fuzzer cannot complete a TLS handshake, but the later steps require a binding.
     Ok(Opened { binding: Some([5; 32]), ..opened })
 }
 

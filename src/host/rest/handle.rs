@@ -59,9 +59,6 @@ pub enum Request {
     Rekey { reply: oneshot::Sender<Result<NodeKey, Problem>> },
     /// Generates a key for a cluster state snapshot. No reply is sent if that is not possible.
     DrawSnapshotKey { reply: oneshot::Sender<SnapshotKey> },
-    /// Publishes this node's key, after which no member can be downgraded to the previous version.
-    /// Completion is visible in the view.
-    EndUpgrade,
     /// Transfers the Raft leadership to this voter. Completion is visible in the view.
     MoveArbiter { to: RaftId },
     /// Connects to this member at an address that is not in the Raft log. The view shows when the

@@ -81,7 +81,6 @@ impl Consensus {
             Input::AskMember { id } => self.send(id, PeerMessage::Ask { round: self.clock.now }),
             Input::GiveUpVote { ticket } => self.give_up_vote(ticket),
             Input::MoveArbiter { to } => self.move_arbiter(to),
-            Input::EndUpgrade => self.requests.end_upgrade(),
             Input::MemberMoved { id, addr } => {
                 self.targets.record_move(self.agreed.cluster(), id, addr);
             }

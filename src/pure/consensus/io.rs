@@ -80,9 +80,6 @@ pub enum Input {
     GiveUpVote { ticket: u64 },
     /// Transfers this node's arbiter role to the voter `to`. The view shows whether it succeeded.
     MoveArbiter { to: RaftId },
-    /// The operator has confirmed that no member will be downgraded, so this node now publishes its
-    /// key.
-    EndUpgrade,
     /// The operator reports that a member's address differs from the one in the Raft log.
     MemberMoved { id: RaftId, addr: String },
 }

@@ -201,8 +201,7 @@ mod tests {
     use raft::eraftpb::Entry;
 
     use super::*;
-    use crate::cluster::membership::node_key::NodeKey;
-    use crate::cluster::state::{ClusterState, Member};
+    use crate::cluster::state::ClusterState;
     use crate::consensus::context::Example;
     use crate::consensus::raft::entry::ENTRY_BYTES_MAX;
     use crate::consensus::raft::group::ELECTION_TICKS;
@@ -250,26 +249,6 @@ mod tests {
         assert!(!raft.has_quorum(1_000, 2_000), "no arbiter was known when the heartbeat arrived");
         assert_eq!(raft.step(1_100, 2, heartbeat), Ok(()));
         assert!(raft.has_quorum(1_100, 2_000));
-    }
-
-    /// A member running an older version would halt at that entry on every start (P7).
-    #[test]
-    fn entry_unreadable_by_a_member_is_not_proposed() {
-        let end = |key| {
-            let member = Member { version: "0.2.0".into(), key, ..Member::default() };
-            let members = [(1, member)].into();
-            let example = Example::of(ClusterState { members, ..ClusterState::default() });
-            let mut raft = Raft::example(1);
-            raft.group_mut().expect("the node is in a group").campaign();
-            raft.put(&example.at(1), Command::NoteDeadVoter { id: 2, silent_s: 120 });
-            raft.round(1).expect("the node is in a group");
-            raft.group().expect("the node is in a group").log().last().0
-        };
-        assert_eq!(
-            end(Some(NodeKey([7; 32]))),
-            end(None) + 1,
-            "the upgrade can still be rolled back"
-        );
     }
 
     /// The node could not persist its vote either. Its pending write started at 1 s.

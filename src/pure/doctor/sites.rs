@@ -58,20 +58,13 @@ const REMOTE: &str = "keep a replica streaming in another site, with synchronous
 const MORE_STANDBYS: &str = "add a replica that synchronous_cross_site permits in another site, or \
                              use a value that permits more, such as prefer_remote";
 
-/// Reports a member that would ignore `synchronous_cross_site` as the leader, or that has no site
-/// although others have one.
+/// Reports a member without a site if `synchronous_cross_site` needs one or others have one.
 fn of_member(snapshot: &Snapshot, member: &Member) -> Option<Finding> {
     let (cluster, rule) = (&snapshot.view.cluster, snapshot.dynamic.synchronous_cross_site);
     let leads = cluster.leader() == Some(member.name.as_str());
     let could_lead = leads || !member.witness && !member.tags.nofailover();
     let set_site = "set `site` in its configuration file, and restart its daemon";
-    let finding = if !rule.is_any() && could_lead && !member.supports_sites() {
-        let text = format!(
-            "runs surus {}, which ignores synchronous_cross_site: {rule} while it is the leader",
-            member.version
-        );
-        warning("cross_site_version", text, "upgrade this member, or tag it nofailover until then")
-    } else if !rule.is_any() && could_lead && member.site().is_none() {
+    let finding = if !rule.is_any() && could_lead && member.site().is_none() {
         let text = format!(
             "has no site, so synchronous_cross_site: {rule} is ignored while it is the leader"
         );

@@ -246,11 +246,6 @@ pub fn may_be_removed(
 /// without it.
 pub fn to_vote(snapshot: &Snapshot, name: &str, vote: bool) -> Result<RaftId, Answer> {
     let id = snapshot.id_of(name).ok_or_else(|| Answer::no_member(name))?;
-    if !snapshot.view.cluster.has_keys() {
-        let text = "a member may still be downgraded to a version that cannot read this change; votes \
-             can be changed ten minutes after every member has been upgraded to 0.2.0 or later";
-        return Err(Answer::new(409, text));
-    }
     let others: Vec<RaftId> =
         snapshot.view.raft.voters.iter().copied().filter(|voter| *voter != id).collect();
     let answer = others.iter().filter(|other| snapshot.is_responsive(**other)).count();

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde_json::Value;
 use surus_host::rest::handle::Request;
-use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
@@ -54,10 +53,6 @@ pub async fn answer(
                 record(format!("Reinitialize {force} {}", reinit.from_leader));
                 let _ = reply.send(Ok(()));
             }
-            Request::EndUpgrade => {
-                record(String::from("EndUpgrade"));
-                view.send_modify(|view| announce_keys(Arc::make_mut(view)));
-            }
             Request::MoveArbiter { to } => record(format!("MoveArbiter {to}")),
             Request::MoveMember { id, addr } => {
                 record(format!("MoveMember {id} {addr}"));
@@ -105,11 +100,6 @@ fn switch_over(view: &mut View) {
 fn schedule_restart(view: &mut View, schedule: Option<Value>) {
     let own = view.facts.get_mut(&view.own_id).expect("the node has its own facts");
     own.facts.scheduled_restart = schedule;
-}
-
-/// Gives every member a key, as if each had announced one.
-fn announce_keys(view: &mut View) {
-    view.cluster.members.values_mut().for_each(|member| member.key = Some(NodeKey([7; 32])));
 }
 
 fn connect(view: &mut View, id: u64) {

@@ -49,7 +49,6 @@ fn command_rejected_by_raft_is_reported_as_rejected() {
 #[test]
 fn refused_cutover_is_conflict() {
     let mut node = leader_of(&[1, 2, 3]);
-    node.view.cluster.members.values_mut().for_each(|member| member.version = "0.5.0".into());
     node.view.raft.peers =
         [2, 3].map(|id| PeerView { id, connected: true, ..PeerView::default() }).into();
     let live = Live::refusing(node, "another order came first");
@@ -114,33 +113,14 @@ fn vote_change_is_reported_after_taking_effect() {
     }
 }
 
-/// An operator who has verified the new version does not have to wait ten minutes.
 /// Spec: CON-22.
 #[test]
-fn upgrade_is_finalized_immediately_on_request() {
-    let mut node = leader();
-    let versions = |node: &mut Node, version: &str| {
-        let members = node.view.cluster.members.values_mut();
-        members.for_each(|member| member.version = version.to_owned());
-    };
-    versions(&mut node, "0.1.0");
-    assert_eq!(
-        Live::start(node.clone()).ctl(&["upgrade", "finalize"]),
-        1,
-        "a member could not read the command"
-    );
-    versions(&mut node, "0.2.0");
-    let live = Live::start(node);
-    assert_eq!(live.ctl(&["upgrade"]), 0);
-    assert_eq!(
-        live.received(),
-        Vec::<String>::new(),
-        "without a subcommand, upgrade only reports the status"
-    );
-    assert_eq!(live.ctl(&["upgrade", "finalize"]), 0);
-    let again = live.send("POST", "/upgrade", "", "");
-    assert!(again.0 == 200 && again.1.contains("is final"), "{again:?}");
-    assert_eq!(live.received(), ["EndUpgrade"]);
+fn upgrade_is_final_once_members_have_keys() {
+    let live = Live::start(leader_of(&[1]));
+    assert_eq!((live.ctl(&["upgrade"]), live.ctl(&["upgrade", "finalize"])), (0, 0));
+    let (code, text) = live.send("POST", "/upgrade", "", "");
+    assert!(code == 200 && text.contains("is final"), "{code} {text}");
+    assert_eq!(live.received(), Vec::<String>::new());
 }
 
 /// The moved member's vote is needed for a quorum, so its new address cannot be distributed through

@@ -3,51 +3,18 @@ use surus_pure::cluster::membership::node_key::NodeKey;
 
 use super::*;
 
-/// Upgrades a node to the new version and gives it a key.
-fn upgrade(net: &mut Net, i: usize) {
-    let known = net.cores[i].cluster().members[&(100 + i as u64)].clone();
-    net.cores[i].set_key(NodeKey([i as u8; 32]));
-    net.cores[i].set_member(Member { version: "0.2.0".into(), ..known });
-}
-
-/// Until then the upgrade can be rolled back. Afterwards the Raft log contains entries that older
-/// versions cannot read.
-/// Spec: CON-22, SEC-17.
-#[test]
-fn members_publish_keys_ten_minutes_after_last_upgrade() {
-    let mut net = Net::new(3);
-    net.run(8000);
-    let published_keys = |net: &Net| {
-        let members = net.cores[0].cluster().members.values();
-        members.filter(|member| member.key.is_some()).count()
-    };
-    (0..2).for_each(|i| upgrade(&mut net, i));
-    net.run(700_000);
-    assert_eq!(published_keys(&net), 0, "the remaining old node could not read the keys");
-    upgrade(&mut net, 2);
-    net.run(590_000);
-    assert_eq!(published_keys(&net), 0, "the upgrade can still be rolled back");
-    net.run(20_000);
-    assert_eq!(published_keys(&net), 3);
-}
-
-/// The operator has confirmed that the new version works.
+/// The members of Surus 0.1.0 had no keys.
 /// Spec: CON-22.
 #[test]
-fn members_publish_keys_immediately_after_finalize() {
+fn upgraded_member_publishes_its_key_without_waiting() {
     let mut net = Net::new(3);
     net.run(8000);
-    let has_keys = |net: &Net| {
-        let mut members = net.cores[0].cluster().members.values();
-        members.all(|member| member.key.is_some())
-    };
-    (0..2).for_each(|i| upgrade(&mut net, i));
-    net.queue.push_back((1, Input::EndUpgrade));
-    net.run(10_000);
-    assert!(!net.cores[0].cluster().has_keys(), "the remaining old node could not read the keys");
-    upgrade(&mut net, 2);
-    net.run(10_000);
-    assert!(has_keys(&net));
+    for i in 0..3 {
+        net.cores[i].set_key(NodeKey([i as u8; 32]));
+        net.run(3000);
+        let members = net.cores[0].cluster().members.values();
+        assert_eq!(members.filter(|member| member.key.is_some()).count(), i + 1);
+    }
 }
 
 /// The joining node knows only one member, which is not the arbiter, and the first address book

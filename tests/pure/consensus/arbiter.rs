@@ -142,29 +142,6 @@ fn oversized_configuration_is_rejected_immediately() {
     );
 }
 
-/// Otherwise the operator would get a missing-majority error instead of the member to upgrade.
-#[test]
-fn unsupported_command_is_rejected_naming_old_member() {
-    let revoke_input = || {
-        let key = surus_pure::cluster::membership::node_key::NodeKey([7; 32]);
-        Input::Propose { ticket: 40, command: Command::RevokeToken { key } }
-    };
-    let mut net = Net::new(3);
-    net.queue.push_front((0, revoke_input()));
-    net.run(10);
-    assert!(
-        net.receipts[0].1.starts_with("Err("),
-        "the node knows no members yet: {:?}",
-        net.receipts
-    );
-    net.receipts.clear();
-    let holder = net.create_cluster();
-    net.queue.push_back((holder, revoke_input()));
-    net.run(100);
-    let receipt = &net.receipts[1].1;
-    assert!(receipt.starts_with("Ok(Refused(\"n0 runs surus"), "{receipt}");
-}
-
 /// The dead voter still appears reachable. Without the other vote, the live voters lack a majority.
 #[test]
 fn vote_is_kept_right_after_another_voter_dies() {

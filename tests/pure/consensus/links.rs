@@ -7,19 +7,12 @@ impl Net {
         let mut net = Net::new(nodes);
         let holder = net.create_cluster();
         assert_ne!(holder, nodes - 1);
-        for i in 0..nodes {
-            net.set_version(i, env!("CARGO_PKG_VERSION"));
-        }
+        let known = net.cores[nodes - 1].cluster().members[&(99 + nodes as u64)].clone();
+        net.cores[nodes - 1].set_member(Member { witness: true, ..known });
         let command = Command::PatchConfig { patch: config };
         net.queue.push_back((holder, Input::Propose { ticket: 0, command }));
         net.run(5000);
         (net, holder)
-    }
-
-    fn set_version(&mut self, i: usize, version: &str) {
-        let known = self.cores[i].cluster().members[&(100 + i as u64)].clone();
-        let witness = i == self.cores.len() - 1;
-        self.cores[i].set_member(Member { version: version.into(), witness, ..known });
     }
 
     fn term(&self) -> u64 {
@@ -96,18 +89,6 @@ fn unreachable_holder_causes_no_arbiter_transfer() {
     assert!(net.cores[arbiter].cluster().lease.as_ref().is_none_or(|lease| lease.epoch > epoch));
     net.run(10_000);
     assert_eq!(net.term(), term);
-}
-
-#[test]
-fn older_member_receives_no_link_messages() {
-    let (mut net, holder) = Net::with_witness(5, serde_json::json!({}));
-    let (arbiter, old) = (net.arbiter(), net.bystander(holder));
-    net.set_version(old, "0.2.0");
-    net.run(3000);
-    net.link_receivers.clear();
-    net.partitions = vec![(holder, arbiter), (arbiter, holder)];
-    net.run_with_lease(holder, 10_000);
-    assert!(!net.link_receivers.is_empty() && !net.link_receivers.contains(&old));
 }
 
 #[test]

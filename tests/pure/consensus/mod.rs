@@ -13,7 +13,7 @@ mod tokens;
 mod versions;
 mod votes;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::facts::{DataDirectory, Facts};
@@ -51,8 +51,6 @@ struct Net {
     drops_raft_messages: bool,
     /// One-way partitions: messages from the first node to the second are dropped.
     partitions: Vec<(usize, usize)>,
-    /// The nodes that were sent a link message.
-    link_receivers: BTreeSet<usize>,
     /// Each node's last report about itself, with the time at which it is next repeated.
     reports: Vec<Option<(u64, Facts)>>,
 }
@@ -114,7 +112,6 @@ impl Net {
             later: vec![],
             drops_raft_messages: false,
             partitions: vec![],
-            link_receivers: BTreeSet::new(),
             reports: vec![None; n],
         };
         for i in 0..n {
@@ -198,9 +195,6 @@ impl Net {
     fn apply_outputs(&mut self, i: usize, out: Vec<Output>) {
         let id = 100 + i as u64;
         for output in out {
-            if let Output::SendPeer { addr, message: PeerMessage::Link(_) } = &output {
-                self.link_receivers.insert(Net::index(addr));
-            }
             match output {
                 Output::SendRaft { addr, .. } | Output::SendPeer { addr, .. }
                     if self.partitions.contains(&(i, Net::index(&addr))) => {}

@@ -25,8 +25,7 @@ impl Net {
             let key = Some(key(100 + i as u8));
             self.cores[i].set_member(Member { version, key, ..known });
         }
-        // Run until the upgrade can no longer be rolled back.
-        self.run(620_000);
+        self.run(20_000);
     }
 
     fn commit_command(&mut self, command: Command) {

@@ -88,7 +88,6 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
         }
         Request::Rekey { reply } => context.consensus.do_send(Rekey(reply)),
         Request::DrawSnapshotKey { reply } => context.consensus.do_send(GenerateSnapshotKey(reply)),
-        Request::EndUpgrade => context.feed_consensus(Input::EndUpgrade),
         Request::MoveArbiter { to } => context.feed_consensus(Input::MoveArbiter { to }),
         Request::MoveMember { id, addr } => {
             context.feed_consensus(Input::MemberMoved { id, addr });

@@ -179,16 +179,13 @@ pub async fn rekey(handle: &Handle) -> Reply {
     wait_for_view(handle, is_recorded).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 
-/// Finalizes an upgrade and waits until the Raft log records that.
+/// Waits until an upgrade from Surus 0.1.0 is final.
 pub async fn end_upgrade(handle: &Handle) -> Reply {
     if let Err(answer) = snapshot(handle, upgrade::check_can_finalize) {
         return answer.into();
     }
-    if handle.requests.send(Request::EndUpgrade).await.is_err() {
-        return Reply::text(503, STOPPING);
-    }
     let is_final = |view: &View| view.cluster.has_keys().then(|| Reply::text(200, upgrade::FINAL));
-    let pending = "the request is pending and will be carried out once a majority is reachable";
+    let pending = "the upgrade becomes final once a majority is reachable";
     wait_for_view(handle, is_final).await.unwrap_or_else(|| Reply::text(202, pending))
 }
 

@@ -144,7 +144,7 @@ pub(super) fn refusal(report: &Report) -> Option<Answer> {
     Some(Answer::new(412, text))
 }
 
-/// Returns a member's report, which is empty if the member is unreachable or of an older version.
+/// Returns a member's report, which is empty if the member is unreachable.
 async fn report_of(handle: &Handle, name: &str) -> Report {
     request_report(handle, name).await.unwrap_or(Report { passed: true, findings: Vec::new() })
 }

@@ -47,7 +47,6 @@ pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
 }
 
 pub(crate) async fn delete(handle: &Handle) -> Reply {
-    // Without a record the command is not proposed, because earlier versions cannot read it.
     if snapshot(handle, |snapshot| snapshot.view.cluster.rollout.is_none()) {
         return Reply::text(404, "no rolling restart is in progress");
     }

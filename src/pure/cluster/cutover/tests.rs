@@ -146,7 +146,6 @@ fn outdated_member_restores_only_without_leader_and_with_extended_change() {
     assert!(propose(&mut state, extended.clone()).contains("wait until it streams"));
     state.lease = None;
     assert!(propose(&mut state, Command::Cutover(change)).contains("before the last cutover"));
-    assert!(state.check_command_supported(&extended).is_err_and(|why| why.says("0.6.0")));
     assert_eq!(propose(&mut state, extended), "");
 }
 
@@ -192,11 +191,7 @@ fn undo_invalidates_only_slots_that_may_have_read_abandoned_commits() {
 }
 
 #[test]
-fn members_of_earlier_version_block_request() {
-    let mut state = three(json!({}));
-    state.members.get_mut(&3).expect("a member").version = "0.4.0".into();
-    let refusal = state.check_command_supported(&Command::Cutover(Change::new(0, start())));
-    assert!(refusal.is_err_and(|why| why.to_string().contains("n3")));
+fn record_raises_the_feature_level() {
     assert_eq!(after(1).feature_level(), "0.5.0");
 }
 

@@ -52,7 +52,7 @@ impl ClusterState {
     /// Checks that `loss` adds information to the recorded loss.
     ///
     /// # Errors
-    /// Returns an error if it adds nothing, or if some member could not read the entry.
+    /// Returns an error if it adds nothing, or if the state cannot record it yet.
     pub fn check_loss(&self, loss: &Loss) -> Result<(), Problem> {
         self.check_events_supported()?;
         let known = self.losses.iter().find(|known| known.left == loss.left);

@@ -123,9 +123,6 @@ fn drain_is_required_only_for_its_own_request() {
         state.apply(2, next);
         assert!(serde_json::json!(state).get("only_if_drained").is_none());
     }
-    assert_eq!(state.check_command_supported(&command), Ok(()));
-    state.members.entry(2).or_default().version = "0.3.0".into();
-    assert!(state.check_command_supported(&command).is_err());
 }
 
 /// Spec: POO-1, POO-4.

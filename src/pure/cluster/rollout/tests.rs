@@ -450,10 +450,6 @@ fn stored_entries_of_0_4_0_are_read_and_exclude_older_members() {
     let mut cluster = three();
     let older = Member { version: "0.3.0".into(), ..Member::default() };
     assert!(!serde_json::to_string(&cluster.state).expect("JSON").contains("rollout"));
-    cluster.state.members.insert(9, older.clone());
-    let command = Command::Rollout { change: Change::Cancel };
-    assert!(cluster.state.check_command_supported(&command).is_err());
-    cluster.state.members.remove(&9);
     changes.into_iter().for_each(|change| assert_eq!(cluster.apply(change), Outcome::Done));
     let mut stored = serde_json::to_value(cluster.record()).expect("JSON");
     stored["options"] = Value::Null;

@@ -7,7 +7,7 @@ use crate::cluster::RaftId;
 pub const EVENTS_MAX: usize = 300;
 
 impl ClusterState {
-    /// Records an event, provided that every member's version can read it.
+    /// Records an event, unless the state is still that of Surus 0.1.0.
     pub(crate) fn record_event(&mut self, event: Event) -> Outcome {
         if let Err(why) = self.check_events_supported() {
             return Outcome::refused(why);
@@ -107,29 +107,20 @@ mod tests {
         assert_eq!(at, ["now", "now", "now", "later"], "existing timestamps are kept");
     }
 
-    /// An older version halts at an entry or state that it cannot read. An upgrade can be rolled
-    /// back until the first key is published.
-    /// Spec: SEC-36, CON-21, CON-22.
+    /// A log that began with 0.1.0 must replay to the same state in every version.
+    /// Spec: SEC-36.
     #[test]
-    fn no_event_is_recorded_until_all_members_can_read_it() {
+    fn no_event_is_recorded_until_a_member_has_a_key() {
         let members = [(1, member("a", "0.2.0")), (2, member("b", "0.1.0"))].into();
         let mut state = ClusterState { members, ..ClusterState::default() };
-        assert!(state.check_command_supported(&event_command("a", "x")).is_err());
+        assert_ne!(state.apply_of(1, 2, event_command("a", "x")), Outcome::Done);
         state.admit_member(3, member("c", "0.2.0"));
-        assert!(state.events.is_empty());
-        assert_eq!(state.check_readable_by(&member("d", "0.1.0")), Ok(()));
         state.members.insert(2, member("b", "0.2.0"));
-        assert!(
-            state
-                .check_command_supported(&event_command("a", "x"))
-                .is_err_and(|why| why.says("rolled back"))
-        );
         state.admit_member(4, member("d", "0.2.0"));
-        assert!(state.events.is_empty());
+        assert!(state.events.is_empty() && state.member_since.is_empty());
         state.members.insert(1, member_with_key("a"));
-        assert_eq!(state.check_command_supported(&event_command("a", "x")), Ok(()));
         assert_eq!(state.apply_of(1, 4, event_command("a", "x")), Outcome::Done);
-        assert!(state.check_readable_by(&member("d", "0.1.0")).is_err());
+        assert_eq!(state.events.len(), 1);
     }
 
     /// Spec: SEC-36, SEC-9.

@@ -90,8 +90,8 @@ pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Co
     let end = lease_history::of_command(ctx.cluster, &command);
     let end = end.map(|end| LeaseEnd { observed: seen.observations(ctx), ..end });
     let has_records = ctx.cluster.lease_end.is_some();
-    let may_record = || ctx.cluster.leader().is_some() && ctx.cluster.check_lease_ends().is_ok();
-    match end.filter(|end| (has_records || end.depends_on_observations()) && may_record()) {
+    let may_record = ctx.cluster.leader().is_some();
+    match end.filter(|end| (has_records || end.depends_on_observations()) && may_record) {
         Some(end) => Command::EndLease { command: Box::new(command), end },
         None => command,
     }

@@ -122,15 +122,14 @@ impl Timing {
         self.phases.noticed = gossip.disconnected_at(holder).and_then(|at| self.since(at));
     }
 
-    /// Proposes the record until it is committed, but not before the Raft log contains keys. Until
-    /// then any member may be downgraded to a version that would halt at it (CON-22).
+    /// Proposes the record until it is committed.
     fn record(&mut self, ctx: &Context) -> Option<Command> {
         let (change, proposed_at) = self.finished.as_mut()?;
         if ctx.cluster.leader_changes.iter().any(|known| known.epoch == change.epoch) {
             self.finished = None;
             return None;
         }
-        if !ctx.cluster.has_keys() || proposed_at.is_some_and(|at| ctx.now < at + REPEAT_MS) {
+        if proposed_at.is_some_and(|at| ctx.now < at + REPEAT_MS) {
             return None;
         }
         *proposed_at = Some(ctx.now);
@@ -238,14 +237,6 @@ mod tests {
             2,
             SqlFacts { synchronous_standby_names: String::new(), ..blocked },
         );
-        let members = fixture.cluster.members.clone();
-        fixture.cluster.members.values_mut().for_each(|member| member.key = None);
-        assert_eq!(
-            fixture.at(3400, None),
-            None,
-            "members may still be downgraded to a version that halts at the record"
-        );
-        fixture.cluster.members = members;
         let change = fixture.at(3400, None).expect("the leader change is complete");
         let seen = change.phases.named().map(|(_, at)| at.expect("seen"));
         assert_eq!(seen, [20, 2030, 2041, 2060, 2300, 2400]);

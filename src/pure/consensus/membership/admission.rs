@@ -80,8 +80,6 @@ pub fn handle_join_request(
     if raft.group().is_some_and(waits) {
         return;
     }
-    // Until a member has registered its key, a downgrade must remain possible.
-    let member = Member { key: member.key.filter(|_| ctx.cluster.has_keys()), ..member };
     let context = Admission { member, token }.bytes();
     raft.change(ConfChangeType::AddLearnerNode, id, context);
 }
@@ -240,10 +238,8 @@ mod tests {
         }
     }
 
-    /// Until a member has registered its key, some member may run an older version that would stop
-    /// at the entry. Promise P7.
     #[test]
-    fn joining_node_key_is_recorded_only_once_keys_are_in_use() {
+    fn key_of_joining_node_is_recorded() {
         let key = Some(NodeKey([7; 32]));
         let member = |id: RaftId, key| {
             let (name, raft_addr) = (format!("n{id}"), format!("n{id}:1"));
@@ -260,7 +256,7 @@ mod tests {
             let change = change_of(&last_entry(&mut raft)).expect("a membership change");
             Admission::read(change.get_context()).expect("the entry admits n2").member.key
         };
-        assert_eq!((written(None), written(key)), (None, key));
+        assert_eq!((written(None), written(key)), (key, key));
     }
 
     /// A node that is not a member cannot report its release in any other way.

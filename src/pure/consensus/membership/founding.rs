@@ -309,13 +309,8 @@ impl Founding {
     }
 
     fn conclude(&mut self) -> Vec<FoundingOutput> {
-        let all_read_keys = self.granted.values().all(Member::reads_keys);
-        let described = |member: &Member| Member {
-            key: member.key.filter(|_| all_read_keys),
-            ..member.clone()
-        };
         let voters: Vec<(RaftId, Member)> =
-            self.granted.iter().map(|(id, member)| (*id, described(member))).collect();
+            self.granted.iter().map(|(id, member)| (*id, member.clone())).collect();
         let cluster_id = format!("{:016x}{:016x}", self.seed, self.own);
         let genesis = Genesis { cluster_id, voters };
         self.founding_record.genesis = Some(genesis.clone());

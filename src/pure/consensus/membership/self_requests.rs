@@ -13,20 +13,12 @@ use crate::problem::Problem;
 /// The interval in ms between repetitions of an unanswered request.
 const REPEAT_MS: Millis = 500;
 
-/// The time in ms for which all members must have supported keys before this node publishes its
-/// key. Until then an upgrade can be rolled back (CON-22).
-const KEYS_AFTER_MS: Millis = 600_000;
-
 #[derive(Default)]
 pub struct Requests {
     /// The ticket of the request to give up the vote.
     leaving: Option<u64>,
     leave_asked_at: Millis,
     member_proposed_at: Option<Millis>,
-    /// The time since which all members have supported keys, or `None` if some member does not.
-    keys_read_since: Option<Millis>,
-    /// Whether the operator has chosen to skip that waiting period.
-    ends_upgrade: bool,
     /// This node's record in the Raft log, as of the last check.
     logged: Option<LoggedMember>,
     review: Review,
@@ -34,16 +26,12 @@ pub struct Requests {
     refusal: Option<Problem>,
 }
 
-/// A cached summary of this node's record in the Raft log and of the cluster's key support. Every
-/// input needs it, but it changes only when entries are applied or the configuration file changes.
+/// A cached summary of this node's record in the Raft log. Every input needs it, but it changes
+/// only when entries are applied or the configuration file changes.
 #[derive(Clone, Copy)]
 struct LoggedMember {
     /// The applied index at which the summary was computed.
     applied: u64,
-    /// Whether all members support keys.
-    reads_keys: bool,
-    /// Whether any member has published its key.
-    has_keys: bool,
     /// This node's published key, if any.
     key: Option<NodeKey>,
     /// Whether this node is recorded as having left.
@@ -60,8 +48,6 @@ impl LoggedMember {
         let (known, own) = (ctx.cluster.members.get(&ctx.own.id)?, &ctx.own.member);
         Some(LoggedMember {
             applied: ctx.cluster.applied,
-            reads_keys: ctx.cluster.check_keys_supported().is_ok(),
-            has_keys: ctx.cluster.has_keys(),
             key: known.key,
             left: known.left,
             is_up_to_date: known.has_same_description(own),
@@ -121,11 +107,6 @@ impl Requests {
         self.logged.is_some_and(|logged| !logged.is_up_to_date)
     }
 
-    /// Records that no member will be downgraded to a version without key support.
-    pub fn end_upgrade(&mut self) {
-        self.ends_upgrade = true;
-    }
-
     /// Returns the request that is due now, if any.
     pub fn repeat(&mut self, ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<Request> {
         if !ctx.role.is_inside {
@@ -142,7 +123,7 @@ impl Requests {
         let logged = self.logged.filter(|logged| logged.applied == ctx.cluster.applied);
         let logged = logged.or_else(|| LoggedMember::from_context(ctx))?;
         self.logged = Some(logged);
-        let key = self.key_to_publish(ctx, &logged).or(logged.key);
+        let key = ctx.own.member.key.or(logged.key);
         let left = self.is_leaving();
         let due = self.member_proposed_at.is_none_or(|at| ctx.now >= at + 2 * REPEAT_MS);
         let is_up_to_date = logged.is_up_to_date && (logged.left, logged.key) == (left, key);
@@ -183,14 +164,6 @@ impl Requests {
         let Member { version, left, key, .. } = wanted;
         let kept = Member { version, left, key, ..known.clone() };
         (kept != *known).then(|| put(kept))
-    }
-
-    fn key_to_publish(&mut self, ctx: &Context, logged: &LoggedMember) -> Option<NodeKey> {
-        let since = self.keys_read_since.unwrap_or(ctx.now);
-        self.keys_read_since = logged.reads_keys.then_some(since);
-        let has_waited = |since: Millis| self.ends_upgrade || ctx.now >= since + KEYS_AFTER_MS;
-        let is_upgrade_final = self.keys_read_since.is_some_and(has_waited);
-        ctx.own.member.key.filter(|_| is_upgrade_final || logged.has_keys)
     }
 }
 

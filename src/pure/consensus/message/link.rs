@@ -8,7 +8,7 @@ use crate::shared::Shared;
 /// Identifies one probe of the arbiter: its Raft term, and the send time on its own clock.
 pub type ProbeId = (u64, Millis);
 
-/// A message about the links between members. It is sent only to members that run 0.3.0 or later.
+/// A message about the links between members.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

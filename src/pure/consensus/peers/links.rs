@@ -42,7 +42,7 @@ impl Consensus {
             (LinkMessage::Pong(_), Some(arbiter)) => {
                 arbiter.membership.reach.record_response(ctx.now, from);
             }
-            (LinkMessage::Pong(probe), None) if ctx.cluster.answers_probes(arbiter_id) => {
+            (LinkMessage::Pong(probe), None) if ctx.cluster.members.contains_key(&arbiter_id) => {
                 self.send(arbiter_id, PeerMessage::Link(LinkMessage::Reached(probe, from)));
             }
             (LinkMessage::Reached(probe, member), Some(arbiter))
@@ -71,11 +71,11 @@ impl Consensus {
         }
     }
 
-    /// Sends to every other member that answers probes, except the arbiter.
+    /// Sends to every other member except the arbiter.
     fn send_to_members(&mut self, message: &LinkMessage) {
         let ctx = context_of!(self);
         for id in ctx.cluster.members.keys().copied() {
-            if id != ctx.own.id && id != ctx.role.arbiter && ctx.cluster.answers_probes(id) {
+            if id != ctx.own.id && id != ctx.role.arbiter {
                 self.gossip.send(&ctx, &mut self.out, id, PeerMessage::Link(message.clone()));
             }
         }

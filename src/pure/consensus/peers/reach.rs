@@ -74,7 +74,8 @@ impl Reach {
     /// Returns true, and counts the probe as sent, if one is due. While all members respond, probes
     /// are sent only if the arbiter `seeks_successor`.
     pub fn start_probe(&mut self, ctx: &Context, seeks_successor: bool) -> bool {
-        let is_silent = |id: RaftId| self.is_silent(ctx, id) && ctx.cluster.answers_probes(id);
+        let is_silent =
+            |id: RaftId| self.is_silent(ctx, id) && ctx.cluster.members.contains_key(&id);
         let interval = if holder(ctx).is_some_and(is_silent) {
             URGENT_PROBE_TICKS * ctx.tick_every()
         } else {
@@ -122,11 +123,11 @@ impl Reach {
         members.all(|id| self.is_silent(ctx, id) || self.voter_reaches(ctx, voter, id))
     }
 
-    /// Returns true if `voter` reaches `member`. A link to a version without probes cannot be
-    /// tested and is assumed to behave like the arbiter's link.
+    /// Returns true if `voter` reaches `member`. A link to a node that is not a member yet
+    /// cannot be tested, and is assumed to behave like the arbiter's link.
     fn voter_reaches(&self, ctx: &Context, voter: RaftId, member: RaftId) -> bool {
         let responds = !self.is_silent(ctx, member);
-        let is_tested = ctx.cluster.answers_probes(voter) && ctx.cluster.answers_probes(member);
+        let is_tested = [voter, member].iter().all(|id| ctx.cluster.members.contains_key(id));
         if member == ctx.own.id || member == voter || !is_tested {
             return responds;
         }

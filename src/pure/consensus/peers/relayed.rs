@@ -25,7 +25,7 @@ impl Relayed {
     /// Returns the members whose reports should be requested from the arbiter now.
     pub fn due_requests(&mut self, ctx: &Context, gossip: &Gossip) -> Vec<RaftId> {
         let arbiter = ctx.role.arbiter;
-        let can_request = !ctx.role.is_arbiter && ctx.cluster.answers_probes(arbiter);
+        let can_request = !ctx.role.is_arbiter && ctx.cluster.members.contains_key(&arbiter);
         if !can_request || ctx.now < self.requested_at + REQUEST_INTERVAL_MS {
             return Vec::new();
         }

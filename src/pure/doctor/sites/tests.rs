@@ -109,11 +109,10 @@ fn settings_without_effect_are_reported() {
     assert_eq!(warnings(&placed(["a", "a", "b"], &json!({}))), ["site_loss"]);
     assert_eq!(warnings(&placed(three, &rule)), ["cross_site_unused"]);
     assert!(warnings(&placed(["", "b", "b"], &rule)).contains(&"no_site".into()));
-    let mut made = placed(three, &rule);
-    member(&mut made, 2).version = "0.3.0".into();
-    assert_eq!(warnings(&made), ["cross_site_unused", "cross_site_version"]);
+    let mut made = placed(["a", "", "a"], &rule);
+    assert!(warnings(&made).contains(&"no_site".into()));
     member(&mut made, 2).tags.insert("nofailover".into(), true.into());
-    assert_eq!(warnings(&made), ["cross_site_unused"]);
+    assert!(!warnings(&made).contains(&"no_site".into()));
 }
 
 /// Spec: SIT-3.
@@ -131,8 +130,6 @@ fn switchover_requires_eligible_member_in_site() {
     assert_eq!(code(&made, json!({"site": "d", "candidate": "n2"})), 200, "the site is ignored");
     member(&mut made, 3).witness = true;
     assert_eq!(to(&made, "c"), 412);
-    member(&mut made, 3).version = "0.3.0".into();
-    assert_eq!(to(&made, "b"), 412, "n3 could not read the request");
     let made = synchronous(["a", "b", "c"], &["n2"], 0);
     assert_eq!([to(&made, "b"), to(&made, "c")], [200, 412]);
 }

@@ -17,7 +17,6 @@ use crate::cluster::cutover::{
 use crate::cluster::failover::eligibility::is_promotable;
 use crate::cluster::rollout::readiness::is_strict;
 use crate::cluster::rollout::survey::Survey;
-use crate::cluster::state::command::Command;
 use crate::config::effective;
 use crate::config::section::restore;
 use crate::patroni::Answer;
@@ -68,9 +67,6 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Cha
     };
     let extended = matches!(&step, Step::Start { member, .. } if cluster.is_outdated(member));
     let change = Change { extended, ..Change::new(version, step.clone()) };
-    cluster
-        .check_command_supported(&Command::Cutover(change.clone()))
-        .map_err(|why| refusal(why.to_string()))?;
     if plan::switches(&step) && is_strict(snapshot.dynamic) && !request.allow_waiting_commits {
         return Err(refusal(String::from(
             "with synchronous_mode_strict, commits wait after the switch until a replica has the \

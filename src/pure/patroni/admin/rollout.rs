@@ -95,7 +95,6 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Value, Option<Co
                     or cancel it with `surus ctl restart --cancel`";
         return Err(Answer::new(409, text));
     }
-    cluster.check_command_supported(&command).map_err(|why| Answer::new(412, why.to_string()))?;
     cluster.check_no_cutover().map_err(|why| Answer::new(409, why))?;
     if cluster.is_paused() {
         return Err(Answer::new(412, "the cluster is paused; run `surus ctl resume` first"));

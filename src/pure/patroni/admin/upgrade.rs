@@ -1,6 +1,5 @@
-//! Reports the feature level of a cluster and finalizes upgrades (CON-22). The feature level is the
-//! earliest version that can read the cluster state. After finalization, no member can be
-//! downgraded to the previous version.
+//! Reports the feature level of a cluster, which is the earliest version that can read its state
+//! (CON-22). An upgrade from Surus 0.1.0 is final once a member has registered its key.
 use serde_json::{Value, json};
 
 use crate::patroni::Answer;
@@ -8,26 +7,19 @@ use crate::patroni::snapshot::Snapshot;
 
 /// The response for a finalized upgrade.
 pub const FINAL: &str = "the upgrade is final: no member can go back to an earlier version";
+const PENDING: &str = "the upgrade becomes final when the first member has registered its key";
 
 /// Returns the version information in `/members`.
 pub fn body(snapshot: &Snapshot) -> Value {
     let cluster = &snapshot.view.cluster;
-    let why = cluster.check_keys_supported().err();
     json!({
         "feature_level": cluster.feature_level(),
         "final": cluster.has_keys(),
-        "sentence": match (cluster.has_keys(), why) {
-            (true, _) => FINAL.to_owned(),
-            (false, Some(why)) => format!("the upgrade is not finished: {why}"),
-            (false, None) => String::from(
-                "every member is upgraded, and a downgrade is still possible; the upgrade is \
-                 finalized automatically after ten minutes, or by `surus ctl upgrade finalize`",
-            ),
-        },
+        "sentence": if cluster.has_keys() { FINAL } else { PENDING },
     })
 }
 
-/// Checks that the upgrade can be finalized now.
+/// Checks that the upgrade can become final now.
 ///
 /// # Errors
 /// Returns a response with the reason, or with status 200 if the upgrade is already final.
@@ -39,7 +31,7 @@ pub fn check_can_finalize(snapshot: &Snapshot) -> Result<(), Answer> {
     if !snapshot.fresh() {
         return Err(Answer::new(503, "no quorum: a majority of the voters is unreachable"));
     }
-    cluster.check_keys_supported().map_err(|why| Answer::new(409, why))
+    Ok(())
 }
 
 #[cfg(test)]
@@ -50,13 +42,13 @@ mod tests {
     use crate::config::{Dynamic, load};
     use crate::view::{LocalView, View};
 
-    /// Returns the status text and code of a finalize request for members that run `versions`.
-    fn status_and_code(versions: [&str; 2], key: Option<NodeKey>) -> (String, u16) {
+    /// Returns the status text and code of a finalize request for members with this key.
+    fn status_and_code(key: Option<NodeKey>) -> (String, u16) {
         let mut view = View { now: 9_000, own_id: 1, ..View::default() };
         view.raft.quorum_at = 9_000;
-        for (id, version) in (1..).zip(versions) {
-            let (name, version) = (format!("n{id}"), version.to_owned());
-            view.cluster.members.insert(id, Member { name, version, key, ..Member::default() });
+        for id in 1..=2 {
+            let name = format!("n{id}");
+            view.cluster.members.insert(id, Member { name, key, ..Member::default() });
         }
         let (local, dynamic) = (LocalView::default(), Dynamic::default());
         let text = "scope: s\nname: n1\nraft: {data_dir: /r, self_addr: 127.0.0.1:2380}\n\
@@ -72,18 +64,9 @@ mod tests {
 
     /// Spec: CON-22.
     #[test]
-    fn upgrade_can_be_finalized_once_all_members_are_upgraded() {
-        let (message, code) = status_and_code(["0.2.0", "0.1.0"], None);
-        assert!(
-            message.starts_with("\"0.1.0\"") && message.contains("n2 runs surus 0.1.0"),
-            "{message}"
-        );
-        assert_eq!(code, 409);
-        let (message, code) = status_and_code(["0.2.0", "0.2.0"], None);
-        assert!(message.contains("`surus ctl upgrade finalize`"), "{message}");
-        assert_eq!(code, 0);
-        let (message, code) = status_and_code(["0.2.0", "0.2.0"], Some(NodeKey([7; 32])));
-        assert!(message.starts_with("\"0.2.0\"") && message.contains("final"), "{message}");
-        assert_eq!(code, 200);
+    fn upgrade_is_final_once_a_key_is_registered() {
+        assert_eq!(status_and_code(None), (format!(r#""0.1.0" "{PENDING}""#), 0));
+        let key = Some(NodeKey([7; 32]));
+        assert_eq!(status_and_code(key), (format!(r#""0.2.0" "{FINAL}""#), 200));
     }
 }

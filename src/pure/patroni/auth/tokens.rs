@@ -55,8 +55,7 @@ pub fn prepare_token(
         view.cluster.members.iter().filter_map(voter_identity).unzip();
     if keys.is_empty() {
         let text = "the Raft log has no member keys yet, so a joining node could not authenticate the \
-             members; the keys are recorded ten minutes after every member has been upgraded to \
-             0.2.0 or later";
+             members; the keys are recorded as soon as a majority is reachable";
         return Err(Answer::new(409, text));
     }
     let issuers = Issuers { id: token.id(), until: token.until(), keys, addresses };

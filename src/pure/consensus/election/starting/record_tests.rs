@@ -21,12 +21,12 @@ const ENTRY: &str = r#"{"EndLease": {
         "clean": false, "observed": {"position": [3, 900], "is_outdated": false,
         "was_leaving": false, "had_outage": false, "was_recovering": true, "was_down": false}}}}"#;
 
-/// Lets n2 hold the lease and send `reports`, a minute apart. All members run `version`.
-fn led(mut case: Case, version: &str, reports: &[Facts]) -> Case {
+/// Lets n2 hold the lease and send `reports`, a minute apart.
+fn led(mut case: Case, reports: &[Facts]) -> Case {
     let cluster = &mut case.example.cluster;
     cluster.lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
     for member in cluster.members.values_mut() {
-        (member.version, member.key) = (version.into(), Some(NodeKey([7; 32])));
+        member.key = Some(NodeKey([7; 32]));
     }
     for (minute, facts) in (0..).zip(reports) {
         case.seen.observe(&case.example.at(minute * 60_000), facts);
@@ -62,12 +62,10 @@ fn expiry(position: u64) -> Command {
 fn restart_does_not_end_the_wait_for_a_primary() {
     let (sql_failure, role) = (Some(SqlFailure::default()), Role::Primary);
     let silent = Facts { sql_failure, role, postmaster_alive: true, ..report(2, PgState::Running) };
-    let silenced = |version| {
-        restarted_after(led(absent(), version, &[primary_at(500), silent.clone()]), expiry(500))
-    };
-    assert_eq!(["0.7.0", "0.6.0"].map(silenced).map(Case::wait_s), [Some(300), Some(0)]);
+    let silenced = restarted_after(led(absent(), &[primary_at(500), silent]), expiry(500));
+    assert_eq!(silenced.wait_s(), Some(300));
     let leaving = Facts { leaving: true, ..primary_at(900) };
-    let stopped = restarted_after(led(absent(), "0.7.0", &[leaving]), expiry(900));
+    let stopped = restarted_after(led(absent(), &[leaving]), expiry(900));
     assert_eq!(stopped.wait_s(), Some(300));
 }
 
@@ -75,7 +73,7 @@ fn restart_does_not_end_the_wait_for_a_primary() {
 #[test]
 fn position_of_failed_primary_survives_restart() {
     let wait_s = |position| {
-        let case = led(absent(), "0.7.0", &[primary_at(position)]);
+        let case = led(absent(), &[primary_at(position)]);
         compacted(restarted_after(case, release(4, Cause::DiskFull, None))).wait_s()
     };
     assert_eq!([900, 8 << 20].map(wait_s), [Some(0), None], "n1 is at 500");
@@ -84,25 +82,23 @@ fn position_of_failed_primary_survives_restart() {
 #[test]
 fn restart_gives_no_second_timeout_to_primary_that_failed_to_recover() {
     let recovering = Facts { phase: Phase::Recovering, ..report(2, PgState::Starting) };
-    let case = led(Case::new("n2", 501, false), "0.7.0", &[recovering]).with_wal_end(501);
+    let case = led(Case::new("n2", 501, false), &[recovering]).with_wal_end(501);
     let case = restarted_after(case, release(4, Cause::StartFailed, None));
     assert_eq!(compacted(case).wait_s(), Some(0));
 }
 
 #[test]
-fn first_record_waits_for_upgrade_and_for_need() {
-    let after = |version, command| {
-        restarted_after(led(absent(), version, &[primary_at(900)]), command).example.cluster
-    };
+fn first_record_waits_for_need() {
+    let after =
+        |command| restarted_after(led(absent(), &[primary_at(900)]), command).example.cluster;
     let (stop, failure) =
         (release(4, Cause::DaemonStopped, Some(948)), release(4, Cause::DiskFull, None));
-    assert_eq!(after("0.7.0", stop.clone()).feature_level(), "0.2.0");
-    assert_eq!(after("0.7.0", expiry(900)).feature_level(), "0.2.0");
-    assert_eq!(after("0.6.0", failure.clone()).feature_level(), "0.2.0");
+    assert_eq!(after(stop.clone()).feature_level(), "0.2.0");
+    assert_eq!(after(expiry(900)).feature_level(), "0.2.0");
     let mut recorded = absent();
-    recorded.example.cluster = after("0.7.0", failure);
+    recorded.example.cluster = after(failure);
     assert_eq!(recorded.example.cluster.feature_level(), "0.7.0");
-    let next = led(recorded, "0.7.0", &[]);
+    let next = led(recorded, &[]);
     assert!(matches!(with_record(&next.example.at(0), &next.seen, stop), Command::EndLease { .. }));
 }
 
@@ -112,7 +108,7 @@ fn record_is_stored_only_with_the_end_of_its_lease() {
     assert_eq!(serde_json::to_value(&entry).ok(), serde_json::from_str(ENTRY).ok());
     let Command::EndLease { command, end } = entry else { panic!("the entry ends a lease") };
     let is_stored = |origin, command: &Command, end: &LeaseEnd| {
-        let mut cluster = led(absent(), "0.7.0", &[]).example.cluster;
+        let mut cluster = led(absent(), &[]).example.cluster;
         let entry = Command::EndLease { command: Box::new(command.clone()), end: end.clone() };
         let outcome = cluster.apply_of(origin, 9, entry);
         assert_eq!(outcome == Outcome::Done, cluster.lease.is_none());

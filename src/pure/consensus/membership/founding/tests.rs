@@ -195,27 +195,20 @@ fn founder_waits_until_data_directories_are_known() {
     );
 }
 
-/// An older node would otherwise stop when it reads the state of the cluster that it has just
-/// helped to form. Promise P7.
 #[test]
-fn keys_are_omitted_if_initial_member_cannot_read_them() {
-    let key = Some(NodeKey([7; 32]));
-    let recorded_key = |version: &str| {
-        let mut node = lowest();
-        node.member.version = "0.2.0".into();
-        assert!(!begins(&node.advance(100, Traces::None)));
-        for (id, version) in [(1, "0.2.0"), (2, version)] {
-            let member = Member { version: version.into(), key, ..Member::default() };
-            assert!(node.received(id, "", PeerMessage::founding_vote(0, id, member)).is_empty());
-        }
-        let founds = |output: FoundingOutput| match output {
-            FoundingOutput::Begin(genesis) => Some(genesis),
-            _ => None,
-        };
-        let genesis = node.advance(101, Traces::None).into_iter().find_map(founds);
-        genesis.expect("all nodes have voted").voters[1].1.key
+fn keys_of_initial_members_are_recorded() {
+    let (mut node, key) = (lowest(), Some(NodeKey([7; 32])));
+    assert!(!begins(&node.advance(100, Traces::None)));
+    for id in [1, 2] {
+        let member = Member { key, ..Member::default() };
+        assert!(node.received(id, "", PeerMessage::founding_vote(0, id, member)).is_empty());
+    }
+    let founds = |output: FoundingOutput| match output {
+        FoundingOutput::Begin(genesis) => Some(genesis),
+        _ => None,
     };
-    assert_eq!((recorded_key("0.2.0"), recorded_key("0.1.0")), (key, None));
+    let genesis = node.advance(101, Traces::None).into_iter().find_map(founds);
+    assert_eq!(genesis.expect("all nodes have voted").voters[1].1.key, key);
 }
 
 /// A vote counted by two founders could form two clusters, and a lost vote could prevent any (P3).

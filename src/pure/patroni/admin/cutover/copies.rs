@@ -83,5 +83,5 @@ pub(super) fn outdated_candidate<'a>(snapshot: &Snapshot<'a>) -> Option<&'a str>
     let cluster = &snapshot.view.cluster;
     let mut names = cluster.cutover()?.outdated.iter().map(String::as_str);
     let found = names.find(|it| cluster.is_outdated(it) && check_successor(snapshot, it).is_ok());
-    found.filter(|_| cluster.lease.is_none() && cluster.check_extended_cutovers().is_ok())
+    found.filter(|_| cluster.lease.is_none())
 }

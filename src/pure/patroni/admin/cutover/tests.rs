@@ -5,6 +5,7 @@ use super::*;
 use crate::cluster::cutover::tests::{promote, propose, restore_steps, take, three};
 use crate::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
+use crate::cluster::state::command::Command;
 use crate::cluster::state::{ClusterState, HistoryRow, Sync};
 use crate::config::{Config, Dynamic, load};
 use crate::patroni::admin::reinit;

@@ -3,7 +3,6 @@ use serde_json::{Map, Value};
 
 use super::{Accepted, Action};
 use crate::cluster::pooler::has_poolers;
-use crate::cluster::state::command::Command;
 use crate::patroni::Answer;
 use crate::patroni::admin::fields::flag;
 use crate::patroni::snapshot::Snapshot;
@@ -27,8 +26,6 @@ pub fn requires_drain(
         return Err(Answer::new(400, format!("{KEY} applies only to a switchover")));
     }
     let cluster = &snapshot.view.cluster;
-    let command = Command::SetDrainedSwitchover { request: accepted.request.clone(), site: None };
-    cluster.check_command_supported(&command).map_err(|why| Answer::new(412, why))?;
     if cluster.standby.is_some() {
         return Err(Answer::new(412, "poolers are not paused in a standby cluster"));
     }

@@ -18,10 +18,9 @@ pub fn contains(snapshot: &Snapshot, site: Option<&str>, name: &str) -> bool {
     site.is_none() || member.is_some_and(|(_, member)| member.site() == site)
 }
 
-/// Checks that the site has a member with PostgreSQL, and that all members can read the request.
+/// Checks that the site has a member with PostgreSQL.
 pub(super) fn check_exists(snapshot: &Snapshot, site: &str) -> Result<(), Answer> {
     let cluster = &snapshot.view.cluster;
-    cluster.check_sites_supported().map_err(|why| refusal(&why.to_string()))?;
     let mut members = cluster.members.values().filter(|it| it.site() == Some(site)).peekable();
     if members.peek().is_none() {
         let mut sites: Vec<&str> = cluster.members.values().filter_map(Member::site).collect();
