@@ -200,6 +200,8 @@ pub enum Operation {
         method: String,
         /// The error of the last attempt.
         obstacle: String,
+        /// The time until the next attempt, in ms.
+        delay_ms: Millis,
     },
     /// Runs a step of this node's part in a restore or major upgrade.
     Cutover { step: CutoverWork, assignment: Box<Assignment> },

@@ -91,6 +91,11 @@ fn replay_as<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Replay, R
         other_chart || step.as_ref().is_some_and(|s| s.record.chart != recorded.chart);
     let replayed = step.as_ref().map(|step| &step.record);
     let outcome = match compare(&recorded, replayed) {
+        Outcome::Otherwise(_)
+            if other_chart && replayed.is_some_and(|it| only_knows_more(it, &recorded, after)) =>
+        {
+            Outcome::Same
+        }
         // A flow shortens and combines messages, so their hidden parts can differ.
         Outcome::Otherwise(_)
             if replayed.is_some_and(|it| it.to == recorded.to)
@@ -101,6 +106,14 @@ fn replay_as<F: Flow>(before: Option<&Value>, after: &Value) -> Result<Replay, R
         outcome => outcome,
     };
     Ok(Replay { outcome, guards, other_chart })
+}
+
+/// Returns true if the records differ only in knowledge that the `stored` record does not have,
+/// because an earlier release wrote it.
+fn only_knows_more<F: Flow>(replayed: &Record<F>, recorded: &Record<F>, stored: &Value) -> bool {
+    let [now, then] = [replayed, recorded].map(|it| serde_json::json!(it.knowledge));
+    let mut keys = stored["knowledge"].as_object().into_iter().flat_map(|it| it.keys());
+    replayed.to == recorded.to && keys.all(|key| now[key] == then[key])
 }
 
 fn compare<F: Flow>(recorded: &Record<F>, replayed: Option<&Record<F>>) -> Outcome {

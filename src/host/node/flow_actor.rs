@@ -24,9 +24,9 @@ use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, exit_on_write_error, last_record};
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::pooler::Drain;
-use surus_pure::config::Config;
+use surus_pure::config::{Config, Dynamic};
 use surus_pure::dump::first_failures::SERVICE;
-use surus_pure::flow::any::correction::{Correction, Sections, correction, update_proposal};
+use surus_pure::flow::any::correction::{Correction, Sections, correction};
 use surus_pure::flow::any::{self as flows, Creation, Local};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::flow::cluster_init::ClusterInit;
@@ -36,7 +36,7 @@ use surus_pure::machine::Flow as _;
 use surus_pure::machine::Machine;
 use surus_pure::machine::any::{Answer, JournalEntry, Occurrence};
 use surus_pure::machine::stack::{ChildOf, Directive, Frame, Moved, Outcome, postponement};
-use surus_pure::node::running_flows::{Surroundings, retry_schedule, start_budget};
+use surus_pure::node::running_flows::Surroundings;
 use surus_pure::node::situation::Situation;
 use surus_pure::operation::{FlowInput, Operation, Report, StopMode};
 use surus_pure::postgres::state::PgState;
@@ -196,46 +196,50 @@ impl FlowActor {
     ) {
         let context = self.context.clone();
         let mut ledger = Ledger { context: &context, written: Vec::new() };
-        let mut moved = match input(&mut self.frame, &mut ledger) {
+        let moved = match input(&mut self.frame, &mut ledger) {
             Ok(Some(moved)) => moved,
             Ok(None) => return,
             Err(error) => exit_on_write_error(&error),
         };
         self.show_current_flow();
-        start_budget(&mut context.flows.borrow_mut()).observe(&self.frame);
         let failure = self.frame.failure();
         if let Some(failure) = &failure {
             context.report_failure(SERVICE, failure);
         }
         self.last_failure = failure.clone().or(self.last_failure.take());
-        let directives = self.scheduled(std::mem::take(&mut moved.directives));
-        self.log_failure(&moved, &directives, failure.is_some());
+        let shortest_ms = self.watch_step(&moved.directives);
+        self.log_failure(&moved, shortest_ms, failure.is_some());
         for (entry, recorded) in ledger.written {
             self.record_transition(entry, recorded, failure.as_deref().unwrap_or_default());
         }
-        self.view.until = None;
+        if !moved.directives.is_empty() {
+            self.view.until = None;
+        }
         if self.frame.cutover().is_some() {
             // The child flows of a restore depend on its state.
             self.publish();
         }
-        self.execute(directives, ctx);
+        self.execute(moved.directives, ctx);
+        self.consult_retry_watch_after(shortest_ms, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();
     }
 
     /// Logs the failure that this transition handles. A flow that has failed as a whole passes its
     /// failure to its parent instead.
-    fn log_failure(&self, moved: &Moved, directives: &[Directive], has_failed: bool) {
+    fn log_failure(&self, moved: &Moved, shortest_ms: Option<u64>, has_failed: bool) {
         let machine = self.frame.machine();
         let is_step = has_failed || moved.from != moved.to;
         let Some(failure) = self.last_failure.as_deref() else { return };
         if machine.has_failed() || !is_step {
             return;
         }
-        let delay_ms = directives.iter().find_map(|directive| match directive {
+        let timer_ms = moved.directives.iter().find_map(|directive| match directive {
             Directive::Wake { after, .. } => Some(*after),
             _ => None,
         });
+        let delay_ms =
+            shortest_ms.filter(|_| self.context.flows.borrow().retries.is_hastened()).or(timer_ms);
         let (flow, from, to, delay_ms) =
             (machine.flow(), moved.from, moved.to, delay_ms.unwrap_or_default());
         let view = self.context.view();
@@ -253,18 +257,24 @@ impl FlowActor {
         self.take(ctx, |frame, journal| frame.answer(answer, journal));
     }
 
-    /// Returns the directives of a step, with the delays that earlier failures call for.
-    fn scheduled(&mut self, mut all: Vec<Directive>) -> Vec<Directive> {
-        let flows = &mut self.context.flows.borrow_mut();
-        retry_schedule(flows).apply(self.frame.machine(), &mut all, clock::now());
-        all
+    /// Shows a step to the retry watch. Returns the time in ms after which its delay can be cut
+    /// short, if it has begun such a delay.
+    fn watch_step(&self, directives: &[Directive]) -> Option<u64> {
+        let watch = &mut self.context.flows.borrow_mut().retries;
+        watch.observe_step(self.frame.machine(), directives, clock::now())
     }
 
-    /// Ends the delay after a failure, if the circumstances have changed.
-    fn shorten_delay(&mut self, ctx: &mut Context<Self>) {
-        let timer = retry_schedule(&mut self.context.flows.borrow_mut())
-            .shortened_delay(self.frame.machine(), clock::now());
-        self.execute(timer.into_iter().collect(), ctx);
+    fn consult_retry_watch_after(&mut self, after_ms: Option<u64>, ctx: &mut Context<Self>) {
+        let timer = |ms| ctx.run_later(Duration::from_millis(ms), Self::consult_retry_watch);
+        self.work.extend(after_ms.map(timer));
+    }
+
+    fn consult_retry_watch(&mut self, ctx: &mut Context<Self>) {
+        let what =
+            self.context.flows.borrow().retries.occurrence(self.frame.machine(), clock::now());
+        if let Some(what) = what {
+            self.take(ctx, |frame, journal| frame.occurred(what, journal));
+        }
     }
 
     fn execute(&mut self, directives: Vec<Directive>, ctx: &mut Context<Self>) {
@@ -298,6 +308,10 @@ impl FlowActor {
         let old = std::mem::replace(&mut self.config, new.clone());
         let is_creating = self.context.view().cluster.config.is_none();
         let Some(current) = sections(&new).filter(|_| is_creating) else { return };
+        let config = &Creation::of(current.bootstrap).config();
+        let is_standby_cluster = Dynamic::from_value(Some(config)).standby_cluster.is_some();
+        let what = Occurrence::BootstrapSection { config, is_standby_cluster };
+        self.take(ctx, |frame, journal| frame.occurred(what, journal));
         let previous = sections(&old).filter(|_| !Arc::ptr_eq(&old, &new));
         let Some(found) = correction(self.frame.machine(), previous, current) else { return };
         let visit = self.frame.machine().visit();
@@ -320,10 +334,7 @@ impl FlowActor {
         }
     }
 
-    fn begin(&mut self, visit: u64, mut operation: Operation, ctx: &mut Context<Self>) {
-        if let Some(section) = &self.context.config().bootstrap {
-            update_proposal(self.frame.machine(), section, &mut operation);
-        }
+    fn begin(&mut self, visit: u64, operation: Operation, ctx: &mut Context<Self>) {
         self.log.borrow_mut().operation_started(&self.context, &operation);
         let execution = operations::execute(self.context.clone(), operation);
         let work = ctx.spawn(execution.into_actor(self).map(move |result, actor, ctx| {
@@ -379,7 +390,7 @@ impl FlowActor {
     }
 }
 
-fn inform_retry_schedule(context: &NodeContext, situation: &Situation) {
+fn inform_retry_watch(context: &NodeContext, situation: &Situation) {
     let (view, dynamic, seen) = (context.view(), context.dynamic(), context.seen.borrow());
     let holder = view.cluster.lease.as_ref().map(|lease| lease.holder);
     let surroundings = Surroundings {
@@ -390,9 +401,9 @@ fn inform_retry_schedule(context: &NodeContext, situation: &Situation) {
         dynamic: &dynamic,
         leader: holder.and_then(|id| context.reports(&view).get(id)),
     };
-    let flows = &mut context.flows.borrow_mut();
-    retry_schedule(flows).observe(situation, surroundings);
-    retry_schedule(flows).observe_poll(seen.server.sql.as_ref());
+    let watch = &mut context.flows.borrow_mut().retries;
+    watch.observe(situation, surroundings);
+    watch.observe_poll(seen.server.sql.as_ref());
 }
 
 fn sections(config: &Config) -> Option<Sections<'_>> {
@@ -416,8 +427,7 @@ fn flow_local(context: &NodeContext, input: &FlowInput) -> Local {
         node: config.name.clone(),
         postgres_runs: seen.server.postmaster_alive,
         creation,
-        primary_start_timeout_ms: start_budget(&mut context.flows.borrow_mut())
-            .remaining_ms(context.dynamic().primary_start_timeout_ms),
+        primary_start_timeout_ms: context.dynamic().primary_start_timeout_ms,
         fast_stop_ms: context.dynamic().fast_stop_ms(true),
         drain,
         restart_timeout_ms: is_restart.then(|| seen.restart_timeout_ms.take()).flatten(),
@@ -437,8 +447,9 @@ impl Actor for FlowActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         let first = std::mem::take(&mut self.first);
-        let directives = self.scheduled(first);
-        self.execute(directives, ctx);
+        let shortest_ms = self.watch_step(&first);
+        self.execute(first, ctx);
+        self.consult_retry_watch_after(shortest_ms, ctx);
         self.publish();
         self.context.wake.cycle.notify_one();
     }
@@ -458,14 +469,14 @@ impl Handler<SituationChanged> for FlowActor {
     type Result = ();
     fn handle(&mut self, SituationChanged(situation): SituationChanged, ctx: &mut Self::Context) {
         if self.frame.is_root() {
-            inform_retry_schedule(&self.context, &situation);
+            inform_retry_watch(&self.context, &situation);
             let cue = self.context.cue(&situation);
             self.take(ctx, |frame, journal| frame.cue(&cue, journal));
         }
         let what = Occurrence::Situation(&situation);
         self.take(ctx, |frame, journal| frame.occurred(what, journal));
         self.apply_correction(ctx);
-        self.shorten_delay(ctx);
+        self.consult_retry_watch(ctx);
         if let Some(child) = &self.child {
             child.do_send(SituationChanged(situation));
         }

@@ -35,7 +35,6 @@ use rollout::RolloutFlow;
 use scheduled_restart::{restart_due_in_ms, run_scheduled_restart};
 use surus_pure::config::Dynamic;
 use surus_pure::node::lease_in_pause::Leadership;
-use surus_pure::node::running_flows::retry_schedule;
 use surus_pure::view::View;
 
 pub use inputs::situation;
@@ -124,7 +123,7 @@ fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
     let now = clock::now();
     let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
     let housekeeping_at = expiry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
-    let retry = retry_schedule(&mut context.flows.borrow_mut()).sync.due_at(now);
+    let retry = context.flows.borrow().retries.sync.due_at(now);
     let housekeeping_at = retry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
     let deadline = context.view().lease.deadline.filter(|at| *at > now);
     let next = deadline.map_or(housekeeping_at, |at| at.min(housekeeping_at)).saturating_sub(now);

@@ -41,6 +41,9 @@ pub fn on_transition(context: &NodeContext, flow: &str, from: &str, to: &str, ca
 fn on_node_transition(context: &NodeContext, from: &str, to: &str, cause: &str) {
     let Some(to) = State::from_text(to) else { return };
     if let Some(from) = State::from_text(from) {
+        if from == to {
+            return;
+        }
         requests::clear_after_transition(&mut context.asked.requests.borrow_mut(), from, to);
         log_role_change(context, from, to);
         let why =
@@ -73,9 +76,6 @@ fn log_rollout_halt(context: &NodeContext) {
 }
 
 fn log_role_change(context: &NodeContext, from: State, to: State) {
-    if from == to {
-        return;
-    }
     match (from, to) {
         // A switchover has already stopped PostgreSQL and released the lease.
         (State::SwitchingOver, State::Demoting) => {}

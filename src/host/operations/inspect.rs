@@ -88,6 +88,7 @@ pub async fn inspect_and_record(context: &Rc<NodeContext>) -> Result<Report, Pro
         running_as_primary: found.running_as_primary,
         unmanaged,
         numbered: copy != 0,
+        replayed: context.flows.borrow().retries.replayed(),
     };
     if is_known && found.postmaster.is_none() {
         add_received_wal(context, &server, &mut found.data).await;

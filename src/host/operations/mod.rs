@@ -99,8 +99,8 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
         Op::AwaitRecovery => {
             Box::pin(with_retry(node, Needs::Restored, move || await_recovery(node)))
         }
-        Op::AwaitRepair { method, obstacle } => {
-            Box::pin(async move { await_repair(node, &method, &obstacle).await })
+        Op::AwaitRepair { method, obstacle, delay_ms } => {
+            Box::pin(async move { await_repair(node, &method, &obstacle, delay_ms).await })
         }
         Op::CheckTarget => Box::pin(with_retry(node, Needs::Recovered, move || check_target(node))),
         Op::CreateSuperuser => {

@@ -134,7 +134,7 @@ impl Creation {
     }
 
     /// Returns the cluster's initial dynamic configuration.
-    fn config(&self) -> Value {
+    pub fn config(&self) -> Value {
         let mut config = with_default_ttl(&self.dcs);
         // `pause` has no effect and is refused in a request. Storing it would suggest an effect.
         config.as_object_mut().map(|keys| keys.shift_remove("pause"));
@@ -183,7 +183,7 @@ pub fn start(
     journal: &mut dyn AnyJournal,
 ) -> io::Result<StartedMachine> {
     match input {
-        FlowInput::ClusterInit { epoch, has_data, runs, remote } => {
+        FlowInput::ClusterInit { epoch, has_data, runs, remote, earlier_attempts } => {
             let (config, node) = (local.creation.config(), local.node);
             let (system_identifier, problem) = (String::new(), String::new());
             let flow = ClusterInit {
@@ -192,6 +192,7 @@ pub fn start(
                 has_data,
                 runs,
                 remote,
+                earlier_attempts,
                 config,
                 system_identifier,
                 problem,
@@ -203,9 +204,9 @@ pub fn start(
             let flow = Bootstrap { epoch, has_script, methods, limits, ..Bootstrap::default() };
             any::start(flow, journal)
         }
-        FlowInput::ReplicaBuild { permission, methods, reinit, creates } => {
+        FlowInput::ReplicaBuild { permission, methods, reinit, creates, earlier_attempts } => {
             let build = ReplicaBuild::new(&local.node, permission, methods, reinit);
-            any::start(ReplicaBuild { creates, ..build }, journal)
+            any::start(ReplicaBuild { creates, earlier_attempts, ..build }, journal)
         }
         FlowInput::Rejoin { source, rules } => any::start(Rejoin::new(source, rules), journal),
         FlowInput::Promote { epoch, pre_promote, start_needed, set_aside } => {
@@ -227,8 +228,8 @@ pub fn start(
             let (stop_ms, drain) = (local.fast_stop_ms, local.drain);
             any::start(Switchover { stop_ms, drain, ..Switchover::new(epoch, candidate) }, journal)
         }
-        FlowInput::Restart { start_as, crashed } => {
-            any::start(restart(start_as, crashed, &local), journal)
+        FlowInput::Restart { start_as, crashed, waited_ms } => {
+            any::start(restart(start_as, crashed, waited_ms, &local), journal)
         }
         FlowInput::StandbyLeader { epoch, remote } => {
             any::start(StandbyLeader::new(epoch, remote), journal)
@@ -236,9 +237,10 @@ pub fn start(
     }
 }
 
-fn restart(start_as: StartAs, crashed: bool, local: &Local) -> Restart {
+fn restart(start_as: StartAs, crashed: bool, waited_ms: Millis, local: &Local) -> Restart {
     let is_primary = matches!(start_as, StartAs::Primary { .. });
-    let default_ms = if is_primary { local.primary_start_timeout_ms } else { REPLICA_START_MS };
+    let left_ms = local.primary_start_timeout_ms.saturating_sub(waited_ms);
+    let default_ms = if is_primary { left_ms } else { REPLICA_START_MS };
     let requested = local.restart_timeout_ms.filter(|_| !crashed);
     let flow = Restart::new(start_as, crashed, requested.unwrap_or(default_ms));
     Restart { stop_ms: local.fast_stop_ms, drain: local.drain.map(Drain::optional), ..flow }

@@ -7,6 +7,7 @@
 //! [`Report::Rejected`]. After any other error it is kept, and the steps are repeated.
 use serde::{Deserialize, Serialize};
 
+use crate::backoff;
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::machine::{Flow, FollowsSituation, Input};
@@ -18,8 +19,8 @@ include!(concat!(env!("OUT_DIR"), "/bootstrap.rs"));
 const SECOND_MS: Millis = 1000;
 /// The delay used when no timeout is configured, because a chart's delays must be numbers.
 const NO_LIMIT_MS: Millis = 365 * 24 * 3_600_000;
-/// The first delay between attempts to bring a restored cluster into service, in ms.
-pub const RETRY_MS: Millis = 10 * SECOND_MS;
+/// The delays between attempts to bring a restored cluster into service.
+const RETRY_DELAYS: backoff::Limits = backoff::Limits::up_to_a_minute(10 * SECOND_MS);
 pub const INITDB: &str = "initdb";
 
 /// The knowledge of the bootstrap flow, persisted with every transition.
@@ -49,6 +50,9 @@ pub struct Bootstrap {
     /// The last error after which the restored data was kept, or empty if there was none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub obstacle: String,
+    /// The number of such errors.
+    #[serde(default)]
+    pub obstacles: u32,
 }
 
 /// The configured timeout of each step. `None` means no timeout.
@@ -67,6 +71,10 @@ pub enum Event {}
 impl Bootstrap {
     pub fn method_name(&self) -> &str {
         self.methods.get(self.method).map_or(INITDB, String::as_str)
+    }
+
+    fn record_obstacle(&mut self, obstacle: String) {
+        (self.obstacle, self.obstacles) = (obstacle, self.obstacles.saturating_add(1));
     }
 
     fn record_problem(&mut self, problem: &str) {
@@ -121,10 +129,10 @@ impl Implementation<Names, Input<Bootstrap>> for Bootstrap {
                 self.recovery = Some(end.clone());
             }
             (Action::NoteObstacle, Input::Failed { problem, .. }) => {
-                self.obstacle = problem.to_string();
+                self.record_obstacle(problem.to_string());
             }
             (Action::NoteObstacle, Input::Elapsed { delay, .. }) => {
-                self.obstacle = self.timeout_message(*delay);
+                self.record_obstacle(self.timeout_message(*delay));
             }
             (
                 Action::NoteProblem,
@@ -164,7 +172,8 @@ impl Flow for Bootstrap {
             }
             Activity::AwaitRecovery => Operation::AwaitRecovery,
             Activity::AwaitRepair => {
-                Operation::AwaitRepair { method, obstacle: self.obstacle.clone() }
+                let delay_ms = RETRY_DELAYS.delay_ms(self.obstacles.saturating_sub(1));
+                Operation::AwaitRepair { method, obstacle: self.obstacle.clone(), delay_ms }
             }
             Activity::CheckTarget => Operation::CheckTarget,
             Activity::CreateSuperuser => Operation::CreateSuperuser,

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::cluster::state::command::Command;
+use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::operation::{
     BUILT_IN_DELTA, FlowInput, Operation, ReinitOptions, Remote, Report, StartAs, StopMode,
@@ -36,6 +37,9 @@ pub struct ClusterInit {
     pub runs: bool,
     /// The remote server that initializes a standby cluster, or `None` for a primary cluster.
     pub remote: Option<Remote>,
+    /// The number of this node's earlier attempts to create the cluster.
+    #[serde(default)]
+    pub earlier_attempts: u32,
     /// The initial dynamic configuration: `bootstrap.dcs`, or that of the adopted data.
     pub config: Value,
     /// The system identifier of the new cluster, or empty until it has been read.
@@ -44,9 +48,10 @@ pub struct ClusterInit {
     pub problem: String,
 }
 
-/// This flow has no events. Only its operations and delays advance it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Event {}
+pub enum Event {
+    ConfigChanged { config: Value },
+}
 
 impl Implementation<Names, Input<ClusterInit>> for ClusterInit {
     fn allows(&self, guard: Guard, _input: &Input<Self>) -> bool {
@@ -85,7 +90,10 @@ impl Implementation<Names, Input<ClusterInit>> for ClusterInit {
                      create_replica_methods has no_leader; specify a host or add such a method",
                 );
             }
-            (Action::NoteIdentity | Action::NoteProblem, _) => {}
+            (Action::TakeConfig, Input::Event(Event::ConfigChanged { config })) => {
+                self.config.clone_from(config);
+            }
+            (Action::NoteIdentity | Action::NoteProblem | Action::TakeConfig, _) => {}
         }
     }
 }
@@ -96,7 +104,9 @@ impl Flow for ClusterInit {
     const ID: &'static str = "cluster_init";
 
     fn name(event: &Event) -> EventName {
-        match *event {}
+        match event {
+            Event::ConfigChanged { .. } => EventName::ConfigChanged,
+        }
     }
 
     fn operation(&self, activity: Activity) -> Operation {
@@ -109,6 +119,7 @@ impl Flow for ClusterInit {
                 methods: self.remote.clone().unwrap_or_default().methods,
                 reinit: ReinitOptions::default(),
                 creates: true,
+                earlier_attempts: self.earlier_attempts,
             }),
             Activity::RunBootstrapFlow => Operation::Run(FlowInput::Bootstrap { epoch }),
             Activity::ReadIdentity => Operation::VerifyCopy { system_identifier: None },
@@ -169,7 +180,14 @@ impl ClusterInit {
     }
 }
 
-impl FollowsSituation for ClusterInit {}
+impl FollowsSituation for ClusterInit {
+    /// Adopted data has its own configuration, and a server cannot change its role at this point.
+    fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
+        let Occurrence::BootstrapSection { config, is_standby_cluster } = what else { return None };
+        let applies = !self.has_data && self.remote.is_some() == is_standby_cluster;
+        (applies && *config != self.config).then(|| Event::ConfigChanged { config: config.clone() })
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -179,6 +197,7 @@ mod tests {
 
     fn init(remote: Option<Remote>) -> ClusterInit {
         ClusterInit {
+            earlier_attempts: 0,
             epoch: 4,
             node: String::from("a"),
             has_data: false,
@@ -261,5 +280,18 @@ mod tests {
             machine.handle(Input::Failed { visit, problem: "no guard".into() });
             assert_eq!(machine.state(), next, "runs: {runs}");
         }
+    }
+
+    #[test]
+    fn reload_changes_configuration_unless_data_or_role_forbids_it() {
+        let config = &serde_json::json!({"ttl": 7});
+        let is_taken = |known: ClusterInit, is_standby_cluster| {
+            let event = known.event_of(Occurrence::BootstrapSection { config, is_standby_cluster });
+            let (mut machine, _) = crate::machine::Machine::start(known);
+            event.and_then(|event| machine.handle(Input::Event(event)));
+            machine.knowledge().config == *config
+        };
+        assert!(is_taken(init(None), false) && !is_taken(init(None), true));
+        assert!(!is_taken(ClusterInit { has_data: true, ..init(None) }, false));
     }
 }

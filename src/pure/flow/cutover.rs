@@ -5,6 +5,7 @@
 //! last state, whose part may be over, but reads its part again.
 use serde::{Deserialize, Serialize};
 
+use crate::backoff::Limits;
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::cluster::cutover::{Change, Job, Step};
@@ -24,6 +25,7 @@ use crate::operation::{
 include!(concat!(env!("OUT_DIR"), "/cutover.rs"));
 
 const HOUR_MS: Millis = 3_600_000;
+const RETRY_DELAYS: Limits = Limits::up_to_a_minute(1_000);
 
 /// The knowledge of the cutover flow, persisted with every transition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,6 +38,9 @@ pub struct Cutover {
     change: Option<Change>,
     /// The end of the primary's WAL before an upgrade.
     shutdown: Status,
+    /// The number of failures that have lengthened the next delay.
+    #[serde(default)]
+    failures: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,6 +48,10 @@ pub enum Event {
     /// Sent with every situation.
     SituationChanged(Cue),
     PostgresDied,
+    DelayCutShort {
+        is_urgent: bool,
+    },
+    ServiceLasted,
 }
 
 fn cue_of(input: &Input<Cutover>) -> Option<&Cue> {
@@ -158,6 +167,7 @@ impl Cutover {
             methods: self.assignment().map(|it| it.methods.clone()).unwrap_or_default(),
             reinit: ReinitOptions::default(),
             creates: false,
+            earlier_attempts: 0,
         }
     }
 }
@@ -192,6 +202,9 @@ impl Implementation<Names, Input<Cutover>> for Cutover {
         };
         match (action, input) {
             (Action::TakeCue, Input::Event(Event::SituationChanged(cue))) => {
+                if part_of(cue) != part_of(&self.cue) {
+                    self.failures = 0;
+                }
                 self.cue = Cue { applied: cue.applied.max(self.cue.applied), ..cue.clone() };
             }
             (Action::OrderResult, _) => {
@@ -202,6 +215,9 @@ impl Implementation<Names, Input<Cutover>> for Cutover {
             (Action::NotePosition, Input::Done { report: Report::At { timeline, lsn }, .. }) => {
                 self.shutdown = Status { optime: *lsn, timeline: *timeline };
             }
+            (Action::CountFailure, Input::Event(Event::DelayCutShort { is_urgent: true })) => {}
+            (Action::CountFailure, _) => self.failures = self.failures.saturating_add(1),
+            (Action::ForgetFailures, _) => self.failures = 0,
             (Action::TakeCue | Action::NotePosition, _) => {}
         }
     }
@@ -216,6 +232,8 @@ impl Flow for Cutover {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,
             Event::PostgresDied => EventName::PostgresDied,
+            Event::DelayCutShort { .. } => EventName::DelayCutShort,
+            Event::ServiceLasted => EventName::ServiceLasted,
         }
     }
 
@@ -275,16 +293,26 @@ impl Flow for Cutover {
             (Delay::DrainDelay, Some(Job::Restore(restore))) => restore.drain_ms,
             (Delay::ConvertTimeout, Some(Job::Upgrade(upgrade))) => upgrade.timeout_ms,
             (Delay::HoldTimeout, _) => Drain::delay_ms(self.assignment().and_then(|it| it.drain)),
-            (Delay::DrainDelay | Delay::ConvertTimeout | Delay::RetryDelay, _) => 1_000,
+            (Delay::DrainDelay | Delay::ConvertTimeout, _) => 1_000,
+            (Delay::RetryDelay, _) => RETRY_DELAYS.delay_ms(self.failures),
             (Delay::ProposeTimeout | Delay::WaitTimeout, _) => 10_000,
             (Delay::StepTimeout, _) => 600_000,
             (Delay::CopyTimeout, _) => 24 * HOUR_MS,
         }
     }
+
+    fn shortest_delay(delay: Delay) -> Option<Millis> {
+        (delay == Delay::RetryDelay).then_some(RETRY_DELAYS.first_ms)
+    }
 }
 
 impl FollowsSituation for Cutover {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
-        matches!(what, Occurrence::PostgresDied).then_some(Event::PostgresDied)
+        match what {
+            Occurrence::PostgresDied => Some(Event::PostgresDied),
+            Occurrence::DelayCutShort { is_urgent, .. } => Some(Event::DelayCutShort { is_urgent }),
+            Occurrence::ServiceLasted => Some(Event::ServiceLasted),
+            Occurrence::Situation(_) | Occurrence::BootstrapSection { .. } => None,
+        }
     }
 }

@@ -147,7 +147,7 @@ mod tests {
                 State::Demoted,
             ),
             (Demote { release, ..plain.clone() }, State::WritingBuffers, State::Releasing),
-            (Demote { hands_over: Some(4), ..plain }, State::WritingBuffers, State::Shipping),
+            (Demote { hands_over: Some(4), ..plain }, State::Checkpointing, State::Shipping),
         ] {
             let (machine, step) = Machine::start(flow);
             assert_eq!(machine.state(), first);

@@ -21,8 +21,10 @@ use crate::operation::{
 
 mod actions;
 mod activities;
+mod failures;
 mod guards;
 
+pub use failures::Failures;
 use guards::evaluate_guard;
 
 include!(concat!(env!("OUT_DIR"), "/node.rs"));
@@ -98,6 +100,12 @@ pub struct Node {
     pub paused: bool,
     /// Whether this node held the lease in the last situation. If so, it is released on shutdown.
     pub led_when_stopped: bool,
+    #[serde(default, skip_serializing_if = "Failures::is_empty")]
+    pub failures: Failures,
+    /// The lease epoch and the start timeout in ms of a requested restart that has exceeded that
+    /// timeout. The restart and the recovery that follows it share one `primary_start_timeout`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub overdue_start: Option<(u64, Millis)>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -105,6 +113,10 @@ pub enum Event {
     /// Sent on every change, and at least once per `loop_wait`.
     SituationChanged(Box<Situation>),
     PostgresDied,
+    DelayCutShort {
+        is_urgent: bool,
+    },
+    ServiceLasted,
 }
 
 fn situation(input: &Input<Node>) -> Option<&Situation> {
@@ -123,6 +135,7 @@ impl Node {
             reinit_kept: self.reinit.is_some(),
             epoch: self.epoch,
             stopped_here: self.stopped_here,
+            is_exit_repeated: self.failures.is_exit_repeated(),
         }
     }
 
@@ -162,6 +175,9 @@ impl Implementation<Names, Input<Node>> for Node {
                 Guard::PromotionWasDeclined,
                 Input::Done { report: Report::Ended { state, .. }, .. },
             ) => state == "declined",
+            (Guard::StartIsOverdue, Input::Done { report: Report::StartOverdue { .. }, .. }) => {
+                true
+            }
             (Guard::IsStandby, _) => self.is_standby(),
             _ => situation(input).is_some_and(|s| evaluate_guard(self, guard, s)),
         }
@@ -184,6 +200,8 @@ impl Flow for Node {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,
             Event::PostgresDied => EventName::PostgresDied,
+            Event::DelayCutShort { .. } => EventName::DelayCutShort,
+            Event::ServiceLasted => EventName::ServiceLasted,
         }
     }
 
@@ -194,7 +212,7 @@ impl Flow for Node {
     fn delay(&self, delay: Delay) -> Millis {
         match delay {
             Delay::InspectTimeout => 60_000,
-            Delay::RetryDelay => 2_000,
+            Delay::RetryDelay => self.failures.delay_ms(),
             // An ordinary promotion ends within this time, and so does the wait for a first report.
             Delay::LeaderDelay if self.is_standby() => 5_000,
             Delay::LeaderDelay | Delay::LookAgainDelay => 30_000,
@@ -205,6 +223,14 @@ impl Flow for Node {
             Delay::StopTimeout => 120_000,
             Delay::VoteTimeout => VOTE_MS_MAX,
         }
+    }
+
+    fn shortest_delay(delay: Delay) -> Option<Millis> {
+        (delay == Delay::RetryDelay).then_some(failures::DELAYS.first_ms)
+    }
+
+    fn fault_found(from: State, to: State) -> Option<&'static str> {
+        ((from, to) == (State::Deciding, State::WaitingToRetry)).then_some(failures::REPEATED_EXIT)
     }
 }
 
@@ -217,6 +243,9 @@ impl FollowsSituation for Node {
                 Event::SituationChanged(situation)
             }
             Occurrence::PostgresDied => Event::PostgresDied,
+            Occurrence::DelayCutShort { is_urgent, .. } => Event::DelayCutShort { is_urgent },
+            Occurrence::ServiceLasted => Event::ServiceLasted,
+            Occurrence::BootstrapSection { .. } => return None,
         })
     }
 }

@@ -38,7 +38,9 @@ pub const BASEBACKUP: &str = "basebackup";
 
 const HOUR_MS: Millis = 3_600_000;
 /// The delays after a failed round or start.
-pub(crate) const DELAYS: Limits = Limits::up_to_a_minute(5_000);
+const DELAYS: Limits = Limits::up_to_a_minute(5_000);
+/// No change shortens those delays below this.
+const SHORTEST_DELAY_MS: Millis = 2_000;
 
 /// The knowledge of the replica build flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -58,6 +60,9 @@ pub struct ReplicaBuild {
     /// Whether this build creates the cluster, which another member could do instead.
     #[serde(default)]
     pub creates: bool,
+    /// The number of this node's earlier attempts to create the cluster, each with its own build.
+    #[serde(default)]
+    pub earlier_attempts: u32,
     /// The servers to copy from in this round, best first.
     #[serde(default)]
     pub sources: Vec<Source>,
@@ -116,6 +121,7 @@ pub enum Event {
     },
     /// The operator cancels the build.
     Cancel,
+    DelayCutShort,
 }
 
 impl Event {
@@ -161,6 +167,7 @@ impl ReplicaBuild {
             permission,
             reinit,
             creates: false,
+            earlier_attempts: 0,
             sources: vec![],
             source_at: 0,
             leaderless: false,
@@ -285,6 +292,7 @@ impl Flow for ReplicaBuild {
         match event {
             Event::TopologyChanged { .. } => EventName::TopologyChanged,
             Event::Cancel => EventName::Cancel,
+            Event::DelayCutShort => EventName::DelayCutShort,
         }
     }
 
@@ -332,6 +340,10 @@ impl Flow for ReplicaBuild {
         }
     }
 
+    fn shortest_delay(delay: Delay) -> Option<Millis> {
+        matches!(delay, Delay::StartDelay | Delay::RetryDelay).then_some(SHORTEST_DELAY_MS)
+    }
+
     fn problem(&self) -> Option<&str> {
         self.failures.last().filter(|_| self.creates).map(|failure| failure.problem.as_str())
     }
@@ -339,7 +351,11 @@ impl Flow for ReplicaBuild {
 
 impl FollowsSituation for ReplicaBuild {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
-        let Occurrence::Situation(situation) = what else { return None };
-        Some(Event::of(situation))
+        match what {
+            Occurrence::Situation(situation) => Some(Event::of(situation)),
+            // A copy cannot end an outage, and is too expensive to repeat every few seconds.
+            Occurrence::DelayCutShort { has_changed: true, .. } => Some(Event::DelayCutShort),
+            _ => None,
+        }
     }
 }

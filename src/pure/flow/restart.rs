@@ -7,8 +7,8 @@ use crate::cluster::pooler::Drain;
 use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
 use crate::cluster::sync::LEAVE_MS;
 use crate::machine::any::Occurrence;
-use crate::machine::{Flow, FollowsSituation, Input};
-use crate::operation::{Operation, StartAs, StopMode};
+use crate::machine::{Flow, FollowsSituation, Input, describe_timeout};
+use crate::operation::{Operation, Report, StartAs, StopMode};
 
 include!(concat!(env!("OUT_DIR"), "/restart.rs"));
 
@@ -124,6 +124,16 @@ impl Flow for Restart {
             Delay::StartTimeout => self.start_timeout_ms,
         }
     }
+
+    /// The `node` flow continues such a start as a recovery, which gets only the rest of
+    /// `primary_start_timeout`.
+    fn report_of_failure(&self, error: Option<&str>) -> Option<Report> {
+        (self.timed_out && !self.crashed && self.is_primary()).then(|| {
+            let timeout = || describe_timeout(Delay::StartTimeout.name());
+            let problem = error.map_or_else(timeout, String::from).into();
+            Report::StartOverdue { waited_ms: self.start_timeout_ms, problem }
+        })
+    }
 }
 
 impl FollowsSituation for Restart {
@@ -144,7 +154,7 @@ mod tests {
     fn starting(start_as: StartAs) -> Machine<Restart> {
         let (mut machine, _) = Machine::start(Restart::new(start_as, true, 0));
         let visit = machine.visit();
-        handle(&mut machine, Input::Done { visit, report: crate::operation::Report::Done });
+        handle(&mut machine, Input::Done { visit, report: Report::Done });
         assert_eq!(machine.state(), State::Starting);
         machine
     }
@@ -182,7 +192,7 @@ mod tests {
             let (mut machine, _) = Machine::start(Restart::new(start_as, false, 0));
             assert_eq!(machine.activity(), Some(Activity::WriteBuffers));
             let visit = machine.visit();
-            machine.handle(Input::Done { visit, report: crate::operation::Report::Done });
+            machine.handle(Input::Done { visit, report: Report::Done });
             machine
         };
         assert_eq!(start(StartAs::Primary { epoch: 3 }).state(), State::Stopping);

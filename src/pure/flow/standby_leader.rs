@@ -4,6 +4,7 @@
 //! promoted only after the Raft log records that it is no longer a standby cluster.
 use serde::{Deserialize, Serialize};
 
+use crate::backoff::Limits;
 use crate::chart::Implementation;
 use crate::cluster::Millis;
 use crate::cluster::standby_cluster::remote::RemoteRelation;
@@ -15,6 +16,9 @@ use crate::node::situation::Situation;
 use crate::operation::{Operation, Remote, Report};
 
 include!(concat!(env!("OUT_DIR"), "/standby_leader.rs"));
+
+const RETRY_DELAYS: Limits = Limits::up_to_a_minute(2_000);
+const BEHIND_REMOTE_DELAYS: Limits = Limits::up_to_a_minute(5_000);
 
 /// The knowledge of the standby leader flow, persisted with every transition.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,17 +36,31 @@ pub struct StandbyLeader {
     /// The configuration version under which the promotion was decided, or 0 before that.
     #[serde(default)]
     pub config_version: u64,
+    /// The number of failures that have lengthened the next delay.
+    #[serde(default)]
+    pub failures: u32,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Event {
     /// Sent on every HA loop iteration.
     SituationChanged(Box<Situation>),
+    DelayCutShort {
+        is_urgent: bool,
+    },
+    ServiceLasted,
 }
 
 impl StandbyLeader {
     pub fn new(epoch: u64, remote: Remote) -> StandbyLeader {
-        StandbyLeader { epoch, remote, hand_over: None, timeline: 0, config_version: 0 }
+        StandbyLeader {
+            epoch,
+            remote,
+            hand_over: None,
+            timeline: 0,
+            config_version: 0,
+            failures: 0,
+        }
     }
 
     /// Returns true if a transition of the state `serving` applies. The chart tries the guards of
@@ -89,18 +107,23 @@ impl Implementation<Names, Input<StandbyLeader>> for StandbyLeader {
     }
 
     fn apply(&mut self, action: Action, input: &Input<Self>) {
-        let Input::Event(Event::SituationChanged(s)) = input else { return };
-        match action {
-            Action::TakeRemote => self.remote = s.standby.remote.clone().unwrap_or_default(),
-            Action::TakeTimeline => {
+        match (action, input) {
+            (Action::CountFailure, Input::Event(Event::DelayCutShort { is_urgent: true })) => {}
+            (Action::CountFailure, _) => self.failures = self.failures.saturating_add(1),
+            (Action::ForgetFailures, _) => self.failures = 0,
+            (Action::TakeRemote, Input::Event(Event::SituationChanged(s))) => {
+                self.remote = s.standby.remote.clone().unwrap_or_default();
+            }
+            (Action::TakeTimeline, Input::Event(Event::SituationChanged(s))) => {
                 // A member may have followed the remote cluster to a timeline that this node never
                 // saw. The new timeline gets a higher ID, so that the two can be distinguished.
                 self.timeline = s.local.timeline.max(s.standby.remote_timeline);
                 self.config_version = s.cluster.config_version;
             }
-            Action::TakeCandidate => {
+            (Action::TakeCandidate, Input::Event(Event::SituationChanged(s))) => {
                 self.hand_over = s.hand_over.clone().map(|h| (h.request, h.candidate));
             }
+            (Action::TakeRemote | Action::TakeTimeline | Action::TakeCandidate, _) => {}
         }
     }
 }
@@ -113,6 +136,8 @@ impl Flow for StandbyLeader {
     fn name(event: &Event) -> EventName {
         match event {
             Event::SituationChanged(_) => EventName::SituationChanged,
+            Event::DelayCutShort { .. } => EventName::DelayCutShort,
+            Event::ServiceLasted => EventName::ServiceLasted,
         }
     }
 
@@ -155,17 +180,29 @@ impl Flow for StandbyLeader {
             Delay::JudgeTimeout => 5_000,
             Delay::CompareTimeout => 30_000,
             Delay::StartTimeout => 300_000,
-            Delay::RetryDelay => 2_000,
-            Delay::BehindRemoteDelay => 5_000,
+            Delay::RetryDelay => RETRY_DELAYS.delay_ms(self.failures),
+            Delay::BehindRemoteDelay => BEHIND_REMOTE_DELAYS.delay_ms(self.failures),
             Delay::ProposeTimeout => 10_000,
+        }
+    }
+
+    fn shortest_delay(delay: Delay) -> Option<Millis> {
+        match delay {
+            Delay::RetryDelay => Some(RETRY_DELAYS.first_ms),
+            Delay::BehindRemoteDelay => Some(BEHIND_REMOTE_DELAYS.first_ms),
+            _ => None,
         }
     }
 }
 
 impl FollowsSituation for StandbyLeader {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
-        let Occurrence::Situation(situation) = what else { return None };
-        Some(Event::SituationChanged(Box::new(situation.clone())))
+        match what {
+            Occurrence::Situation(it) => Some(Event::SituationChanged(Box::new(it.clone()))),
+            Occurrence::DelayCutShort { is_urgent, .. } => Some(Event::DelayCutShort { is_urgent }),
+            Occurrence::ServiceLasted => Some(Event::ServiceLasted),
+            Occurrence::PostgresDied | Occurrence::BootstrapSection { .. } => None,
+        }
     }
 }
 

@@ -68,6 +68,21 @@ pub enum Occurrence<'a> {
     Situation(&'a Situation),
     /// The postmaster exited.
     PostgresDied,
+    /// The flow has waited for the shortest time of its retry delay, and need not wait longer.
+    DelayCutShort {
+        /// Whether something has changed that may have repaired the fault.
+        has_changed: bool,
+        /// Whether the next attempt may end an outage (P10) or stop a second primary (P1).
+        is_urgent: bool,
+    },
+    /// The server has been in service for so long that earlier failures no longer count.
+    ServiceLasted,
+    /// The configuration file, repeated with each situation until the cluster exists.
+    BootstrapSection {
+        /// The first dynamic configuration that the file defines.
+        config: &'a Value,
+        is_standby_cluster: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -186,6 +201,12 @@ pub trait AnyMachine {
     fn as_any_mut(&mut self) -> &mut dyn Any;
     /// See [`super::Flow::problem`].
     fn problem(&self) -> Option<&str>;
+    /// See [`super::Flow::fault_found`].
+    fn fault_found(&self, from: &str) -> Option<&'static str>;
+    /// See [`super::Flow::report_of_failure`].
+    fn report_of_failure(&self, error: Option<&str>) -> Option<Report>;
+    /// See [`super::Flow::shortest_delay`]. `index` is the place of the delay in the chart's table.
+    fn shortest_delay(&self, index: usize) -> Option<Millis>;
     /// Returns the name of the delay at this index of the chart's table.
     fn delay_name(&self, index: usize) -> Option<&'static str>;
     /// Handles the result of the machine's operation or delay.
@@ -243,6 +264,18 @@ impl<F: FollowsSituation> AnyMachine for Machine<F> {
 
     fn problem(&self) -> Option<&str> {
         Machine::knowledge(self).problem()
+    }
+
+    fn fault_found(&self, from: &str) -> Option<&'static str> {
+        F::fault_found(Name::from_text(from)?, Machine::state(self))
+    }
+
+    fn report_of_failure(&self, error: Option<&str>) -> Option<Report> {
+        Machine::knowledge(self).report_of_failure(error)
+    }
+
+    fn shortest_delay(&self, index: usize) -> Option<Millis> {
+        F::shortest_delay(super::Delay::<F>::ALL.get(index)?.0)
     }
 
     fn delay_name(&self, index: usize) -> Option<&'static str> {

@@ -20,7 +20,7 @@ use self::any::Occurrence;
 use crate::chart::step::{self, Interpreter, Walk};
 use crate::chart::{Implementation, Name, Names, StateRow, Trigger};
 use crate::cluster::Millis;
-use crate::operation::Operation;
+use crate::operation::{Operation, Report};
 
 pub mod any;
 mod input;
@@ -65,6 +65,23 @@ pub trait Flow:
 
     /// Returns the length of this delay in milliseconds, given the knowledge on entering the state.
     fn delay(&self, delay: Delay<Self>) -> Millis;
+
+    /// Returns the time in ms for which a delay between attempts lasts even if it is cut short, or
+    /// `None` for any other delay.
+    fn shortest_delay(_delay: Delay<Self>) -> Option<Millis> {
+        None
+    }
+
+    /// Returns the message for the operator if an event causes this transition because of a fault.
+    fn fault_found(_from: State<Self>, _to: State<Self>) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns a report of the flow's failure, if its parent needs more than a message. `error` is
+    /// that of the flow's last operation.
+    fn report_of_failure(&self, _error: Option<&str>) -> Option<Report> {
+        None
+    }
 
     /// Returns why the flow failed, if it has a better reason than the cause in its last record.
     fn problem(&self) -> Option<&str> {

@@ -15,7 +15,6 @@
 //!    that point.
 mod root;
 mod standstill;
-mod start_budget;
 
 use std::io;
 
@@ -33,7 +32,6 @@ use crate::operation::{FlowInput, Operation, Report};
 use crate::problem::{Problem, error_in, problem};
 
 pub use standstill::postponement;
-pub use start_budget::StartBudget;
 
 /// Identifies the run of a machine to which a record belongs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,8 +245,11 @@ impl Frame {
     /// Returns an error if the journal cannot be written.
     pub fn answer(&mut self, answer: Answer, journal: &mut dyn AnyJournal) -> Outcome {
         let failure = match &answer {
+            Answer::Failed { problem, .. }
+            | Answer::Done { report: Report::StartOverdue { problem, .. }, .. } => {
+                Some(Failure::Error(recorded_error(problem)))
+            }
             Answer::Done { .. } => None,
-            Answer::Failed { problem, .. } => Some(Failure::Error(recorded_error(problem))),
             Answer::Elapsed { delay, .. } => {
                 let name = self.machine.delay_name(*delay);
                 name.filter(|name| name.ends_with("_timeout")).map(Failure::Timeout)
@@ -275,7 +276,8 @@ impl Frame {
         let (run, visit, cause) = (&mut self.run, &mut self.visit, &mut self.cause);
         let mut journal = RunJournal { run, visit, cause, journal };
         let Some(effects) = take(self.machine.as_mut(), &mut journal)? else { return Ok(None) };
-        (self.resumed, self.failure) = (false, failure);
+        let found = || self.machine.fault_found(from).map(|fault| Failure::Error(fault.into()));
+        (self.resumed, self.failure) = (false, failure.or_else(found));
         let (to, cause) = (self.machine.state(), self.cause.clone());
         Ok(Some(Moved { from, to, cause, directives: self.directives(effects) }))
     }
@@ -303,10 +305,16 @@ impl Frame {
     fn result(&self, state: &str) -> Result<Report, Problem> {
         let flow = self.machine.flow();
         if self.machine.has_failed() {
+            let error = match &self.failure {
+                Some(Failure::Error(error)) => Some(error.as_str()),
+                Some(Failure::Timeout(_)) | None => None,
+            };
             // An operation's error is self-explanatory, so it is returned unchanged.
-            return Err(match (self.machine.problem(), &self.failure) {
-                (None, Some(Failure::Error(error))) => error.as_str().into(),
-                (why, _) => problem!("{flow} {state}: {}", why.unwrap_or(&self.cause)),
+            return self.machine.report_of_failure(error).ok_or_else(|| {
+                match (self.machine.problem(), error) {
+                    (None, Some(error)) => error.into(),
+                    (why, _) => problem!("{flow} {state}: {}", why.unwrap_or(&self.cause)),
+                }
             });
         }
         Ok(Report::Ended { flow: flow.to_owned(), state: state.to_owned() })

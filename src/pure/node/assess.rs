@@ -27,6 +27,8 @@ pub struct Own<'a> {
     pub epoch: u64,
     /// Whether this node stopped PostgreSQL in a step that also starts it again.
     pub stopped_here: bool,
+    /// Whether the standby has exited again without replaying more WAL.
+    pub is_exit_repeated: bool,
 }
 
 /// The condition of a node in its cluster while no flow is operating on it.
@@ -74,6 +76,8 @@ pub enum Assessment {
     WithoutCopy,
     /// A running standby of the cluster.
     RunningReplica,
+    /// A stopped standby whose next start must wait, because it would probably exit again (P12).
+    ExitingStandby,
     /// A stopped replica with an upstream to rejoin.
     StoppedReplica,
     /// A standby that accepts no connections yet, and whose upstream is missing or outdated.
@@ -214,9 +218,16 @@ fn another_leads(s: &Situation) -> bool {
 /// Assesses this node while no flow is operating on it. During a pause, any condition that would
 /// cause an automatic start, stop, promotion, base backup or move is assessed as settled.
 pub fn assess(own: &Own, s: &Situation) -> Assessment {
+    use Assessment::{ExitingStandby, StandbyLeader, StoppedReplica, StoppedWithoutUpstream};
     let exists = s.cluster.system_identifier.is_some();
     let may_be_paused = s.policy.is_returning && exists && !s.local.postmaster_alive;
-    if s.policy.paused || may_be_paused { assess_paused(own, s) } else { assess_managed(own, s) }
+    let is_paused = s.policy.paused || may_be_paused;
+    let found = if is_paused { assess_paused(own, s) } else { assess_managed(own, s) };
+    let starts_standby = matches!(found, StoppedReplica | StoppedWithoutUpstream | StandbyLeader);
+    if starts_standby && own.is_exit_repeated && !s.cluster.awaits_member {
+        return ExitingStandby;
+    }
+    found
 }
 
 fn assess_paused(own: &Own, s: &Situation) -> Assessment {

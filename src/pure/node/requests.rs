@@ -10,6 +10,9 @@ use crate::problem::{Problem, error_in, problem};
 /// is cleared, and so is a reinitialization of a replica that is now the leader. Executing that
 /// after the node has lost the lease again would destroy data that only this node has.
 pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: State) {
+    if from == to {
+        return;
+    }
     match to {
         State::Restarting => requests.restart = false,
         State::Rebuilding
@@ -22,7 +25,7 @@ pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: 
         _ => {}
     }
     requests.restart &= !supersedes_restart(from, to);
-    if from != to && !copies(to) {
+    if !copies(to) {
         requests.cancel_build = false;
     }
 }

@@ -12,11 +12,10 @@ use crate::flow::restart::{self, Restart};
 use crate::flow::standby_leader::{self, StandbyLeader};
 use crate::flow::switchover::Switchover;
 use crate::machine::any::AnyMachine;
-use crate::machine::stack::StartBudget;
 use crate::machine::{Flow, Machine, State};
 use crate::node::cutover_role::acts_as;
 use crate::operation::Source;
-pub use retries::{RetrySchedule, Surroundings};
+pub use retries::{RetryWatch, Surroundings};
 pub use unused_lease::UnusedLease;
 
 /// The state and knowledge of one running flow.
@@ -33,24 +32,13 @@ pub struct Flows {
     restart: Known<Restart>,
     cutover: Known<Cutover>,
     switchover: Known<Switchover>,
-    start_budget: StartBudget,
-    retries: RetrySchedule,
+    pub retries: RetryWatch,
     unused_lease: UnusedLease,
 }
 
 /// Returns what the flows have done under this node's last lease.
 pub fn lease_use(flows: &Flows) -> &UnusedLease {
     &flows.unused_lease
-}
-
-/// Returns the start timeout that consecutive flows share.
-pub fn start_budget(flows: &mut Flows) -> &mut StartBudget {
-    &mut flows.start_budget
-}
-
-/// Returns the schedule of the attempts after a failure, which all flows share.
-pub fn retry_schedule(flows: &mut Flows) -> &mut RetrySchedule {
-    &mut flows.retries
 }
 
 /// Returns the purpose of a fast shutdown that begins now, and the candidate of a switchover.

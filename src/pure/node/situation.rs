@@ -97,6 +97,9 @@ pub struct KnownCluster {
     /// Whether the Raft log names this node as the leader but no arbiter has confirmed it yet,
     /// because the daemon has just restarted or there is no majority.
     pub lease_is_awaited: bool,
+    /// Whether clients may be waiting for this node, because the cluster lacks a primary or commits
+    /// need this standby (P10).
+    pub awaits_member: bool,
 }
 
 /// The state of this node's PostgreSQL server and its guard.

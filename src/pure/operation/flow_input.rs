@@ -2,6 +2,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Remote, Source, StartAs, StopMode, WipePermission};
+use crate::cluster::Millis;
 
 /// The input from which a child flow starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -16,6 +17,8 @@ pub enum FlowInput {
         runs: bool,
         /// The remote server to initialize from, or `None` for a primary cluster.
         remote: Option<Remote>,
+        /// The number of this node's earlier attempts to create the cluster.
+        earlier_attempts: u32,
     },
     /// Creates the initial data of a primary cluster and starts it.
     Bootstrap {
@@ -31,8 +34,9 @@ pub enum FlowInput {
         /// The operator's reinitialization options, or the defaults if there is no request.
         reinit: ReinitOptions,
         /// Whether this build creates the cluster, which another member could do instead.
-        #[serde(default)]
         creates: bool,
+        /// The number of this node's earlier attempts to create the cluster.
+        earlier_attempts: u32,
     },
     /// Starts a stopped server as a standby, rewinding it first if it has diverged.
     Rejoin {
@@ -72,6 +76,8 @@ pub enum FlowInput {
         start_as: StartAs,
         /// Whether PostgreSQL exited unexpectedly, so that there is nothing to stop.
         crashed: bool,
+        /// The part of the start timeout that an earlier flow has used for the same start, in ms.
+        waited_ms: Millis,
     },
     /// Runs this node as the leader of a standby cluster.
     StandbyLeader {

@@ -1,6 +1,7 @@
 //! The results of operations.
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::Millis;
 use crate::cluster::facts::DataDirectory;
 use crate::postgres::guc::recovery_target::RecoveryEnd;
 use crate::postgres::wal::lsn::Lsn;
@@ -65,6 +66,11 @@ pub enum Report {
     /// Recovery can continue only after a restart, because the WAL raised a limit such as
     /// `max_connections`.
     LimitsTooLow,
+    /// A requested restart of the primary has failed after its start timeout of `waited_ms`.
+    StartOverdue {
+        waited_ms: Millis,
+        problem: Problem,
+    },
 }
 
 /// The reason why PostgreSQL does not run on a new replica, as far as it can be determined.
@@ -104,4 +110,7 @@ pub struct Inspection {
     /// Whether the data has a copy ID, which means that Surus has managed it before.
     #[serde(default)]
     pub numbered: bool,
+    /// The replay position at this daemon's last poll of a standby, or 0 if there was none.
+    #[serde(default)]
+    pub replayed: Lsn,
 }

@@ -118,11 +118,11 @@ impl FlowDriver<'_> {
                 rest.situation,
                 situation::unrestricted(self.host, daemon, self.ctx, &basis)
             );
-            return true;
+            return !self.consult_retry_watch();
         }
         let Some(built) = situation::build(self.host, self.ctx, &basis) else { return true };
         let situation = built.situation;
-        self.inform_retry_schedule(&situation);
+        self.inform_retry_watch(&situation);
         let rest = self.host.daemon.as_ref().and_then(|daemon| daemon.idle_situation());
         let is_new = rest.is_none_or(|rest| rest.situation != situation);
         if self.notify_cutover(&situation) || is_new {
@@ -133,6 +133,9 @@ impl FlowDriver<'_> {
             }
             pause::check_idle(self.checks, self.host, &situation);
         }
+        if self.consult_retry_watch() {
+            return false;
+        }
         if let Some(daemon) = &mut self.host.daemon {
             let idle = IdleSituation { steps, basis, situation };
             daemon.rested_in = (!built.is_provisional).then_some(idle);
@@ -140,8 +143,7 @@ impl FlowDriver<'_> {
         true
     }
 
-    /// Ends the delay after a failure, if the circumstances have changed.
-    fn inform_retry_schedule(&mut self, situation: &Situation) {
+    fn inform_retry_watch(&mut self, situation: &Situation) {
         let now = self.host.local(self.ctx);
         let Some(daemon) = &mut self.host.daemon else { return };
         let (core, cluster) = (&daemon.core, daemon.core.cluster());
@@ -154,13 +156,23 @@ impl FlowDriver<'_> {
             leader: cluster.lease.as_ref().and_then(|lease| core.reports(now).get(lease.holder)),
         };
         daemon.retries.observe(situation, surroundings);
-        let Some(flow) = daemon.flows.last() else { return };
-        let (serial, machine) = (flow.serial, flow.frame.machine());
-        if let Some(Directive::Wake { visit, delay, after }) =
-            daemon.retries.shortened_delay(machine, now)
+    }
+
+    /// Delivers the occurrences of the retry watch. Returns true if a flow took a step.
+    fn consult_retry_watch(&mut self) -> bool {
+        let (now, mut level, mut has_moved) = (self.host.local(self.ctx), 0, false);
+        while let Some(daemon) = &mut self.host.daemon
+            && let Some(flow) = daemon.flows.get_mut(level)
         {
-            self.schedule_wake((serial, visit, delay), after);
+            if let Some(what) = daemon.retries.occurrence(flow.frame.machine(), now) {
+                let (serial, outcome) =
+                    (flow.serial, flow.frame.occurred(what, &mut self.host.disk));
+                has_moved |= !matches!(outcome, Ok(None));
+                self.moved(serial, outcome);
+            }
+            level += 1;
         }
+        has_moved
     }
 
     /// Notifies every flow: the parent first, and then whichever child it has afterwards.
@@ -243,9 +255,6 @@ impl FlowDriver<'_> {
         };
         if let Some(daemon) = &mut self.host.daemon {
             daemon.steps += 1;
-            if let Some(level) = daemon.level(serial) {
-                daemon.start_budget.observe(&daemon.flows[level].frame);
-            }
         }
         let Some(flow) = self.host.flow(serial).map(|flow| flow.frame.machine().flow()) else {
             return;
@@ -289,7 +298,8 @@ impl FlowDriver<'_> {
         {
             daemon.unused_lease.observe(daemon.flows[level].frame.machine());
         }
-        for directive in self.scheduled(serial, directives) {
+        self.watch_step(serial, &directives);
+        for directive in directives {
             if self.host.flow(serial).is_none() {
                 return;
             }
@@ -320,18 +330,21 @@ impl FlowDriver<'_> {
         }
     }
 
-    /// Returns the directives of a step, with the delays that earlier failures call for.
-    fn scheduled(&mut self, serial: u64, mut all: Vec<Directive>) -> Vec<Directive> {
-        let now = self.host.local(self.ctx);
-        let Some(daemon) = &mut self.host.daemon else { return Vec::new() };
-        let mut flows = daemon.flows.iter_mut().chain(&mut daemon.rollout);
-        let Some(flow) = flows.find(|flow| flow.serial == serial) else { return Vec::new() };
-        daemon.retries.apply(flow.frame.machine(), &mut all, now);
-        self.checks.costs.count_record(self.host.at);
-        if all.iter().any(begins_operation) {
-            self.checks.costs.count_operation(self.host.at, flow.frame.machine());
+    /// Shows a step to the retry watch, and counts its costs.
+    fn watch_step(&mut self, serial: u64, directives: &[Directive]) {
+        let (now, at, clock) = (self.host.local(self.ctx), self.host.at, self.host.clock);
+        let Some(daemon) = &mut self.host.daemon else { return };
+        let mut flows = daemon.flows.iter().chain(&daemon.rollout);
+        let Some(flow) = flows.find(|flow| flow.serial == serial) else { return };
+        let machine = flow.frame.machine();
+        if let Some(shortest_ms) = daemon.retries.observe_step(machine, directives, now) {
+            let wait = self.ctx.until_local(clock, shortest_ms);
+            self.ctx.for_daemon(at, wait, DaemonEvent::Notify);
         }
-        all
+        self.checks.costs.count_record(at);
+        if directives.iter().any(|it| matches!(it, Directive::Begin { .. })) {
+            self.checks.costs.count_operation(at, machine);
+        }
     }
 
     fn schedule_wake(&mut self, (serial, visit, delay): (u64, u64, usize), after: u64) {
@@ -393,9 +406,7 @@ impl FlowDriver<'_> {
                 Some(_) => Creation { methods: vec!["backup".into()], ..Creation::default() },
                 None => self.ctx.plan.creation(),
             },
-            primary_start_timeout_ms: self.host.daemon.as_ref().map_or(0, |daemon| {
-                daemon.start_budget.remaining_ms(daemon.core.dynamic().primary_start_timeout_ms)
-            }),
+            primary_start_timeout_ms: dynamic.map_or(0, |it| it.primary_start_timeout_ms),
             restart_timeout_ms: None,
             drain,
             fast_stop_ms: dynamic.map_or(FAST_STOP_MS_MAX, |d| d.fast_stop_ms(true)),
@@ -431,9 +442,4 @@ impl FlowDriver<'_> {
         let wait = self.ctx.rng.between(200, 3000);
         self.ctx.on_host(self.host.at, wait, HostEvent::StartDaemon);
     }
-}
-
-/// Returns true if the directive starts work that has a cost. A predetermined failure has none.
-fn begins_operation(directive: &Directive) -> bool {
-    matches!(directive, Directive::Begin { operation, .. } if !matches!(operation, Operation::Fail { .. }))
 }

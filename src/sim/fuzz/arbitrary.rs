@@ -176,6 +176,7 @@ pub fn inspection(b: &mut Bytes) -> Inspection {
         running_as_primary: b.flag(),
         unmanaged: b.flag(),
         numbered: b.flag(),
+        replayed: lsn(b),
     }
 }
 
@@ -201,6 +202,7 @@ pub fn report(b: &mut Bytes) -> Report {
         Applied,
         Rejected(problem(b)),
         LimitsTooLow,
+        StartOverdue { waited_ms: b.number(), problem: problem(b) },
     )
 }
 

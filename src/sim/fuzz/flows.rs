@@ -103,9 +103,25 @@ fn event<F: FollowsSituation>(knowledge: &F, b: &mut Bytes) -> Option<F::Event> 
         return (&arbitrary::cutover_event(b) as &dyn Any).downcast_ref().cloned();
     }
     let situation = (b.below(8) != 7).then(|| arbitrary::situation(b));
+    let config = &serde_json::json!({"ttl": 7});
+    let what = match &situation {
+        Some(situation) => Occurrence::Situation(situation),
+        None => {
+            let others = [
+                Occurrence::PostgresDied,
+                Occurrence::DelayCutShort { has_changed: b.flag(), is_urgent: b.flag() },
+                Occurrence::ServiceLasted,
+                Occurrence::BootstrapSection { config, is_standby_cluster: b.flag() },
+            ];
+            b.one_of(&others)
+        }
+    };
     // The pattern fails to compile if there is a new kind of occurrence.
-    let what @ (Occurrence::PostgresDied | Occurrence::Situation(_)) =
-        situation.as_ref().map_or(Occurrence::PostgresDied, Occurrence::Situation);
+    let (Occurrence::Situation(_)
+    | Occurrence::PostgresDied
+    | Occurrence::DelayCutShort { .. }
+    | Occurrence::ServiceLasted
+    | Occurrence::BootstrapSection { .. }) = what;
     knowledge.event_of(what)
 }
 

@@ -20,13 +20,13 @@ use surus_pure::cluster::sync::stalled::Confirmations;
 use surus_pure::consensus::Consensus;
 use surus_pure::flow::node::{Node, State};
 use surus_pure::flow::replica_build::ReplicaBuild;
-use surus_pure::machine::stack::{Frame, StartBudget};
+use surus_pure::machine::stack::Frame;
 use surus_pure::machine::{Flow, Machine};
 use surus_pure::node::catch_up::Stall;
 use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::requests::preparation::StopPreparation;
-use surus_pure::node::running_flows::{RetrySchedule, UnusedLease};
+use surus_pure::node::running_flows::{RetryWatch, UnusedLease};
 use surus_pure::node::situation::OperatorRequests;
 use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::slots::release::Shortage;
@@ -176,8 +176,7 @@ pub struct Daemon {
     /// The rounds that the slow poll answers in addition to the round of its event.
     pub(crate) other_rounds_of_poll: BTreeSet<u64>,
     pub(crate) confirmations: Confirmations,
-    pub(crate) start_budget: StartBudget,
-    pub(crate) retries: RetrySchedule,
+    pub(crate) retries: RetryWatch,
     /// The number of reloads of the configuration file.
     pub(crate) reloads: u64,
     pub(crate) situations: SituationBuilder,
@@ -245,8 +244,7 @@ impl Daemon {
             reports_before_poll: Vec::new(),
             other_rounds_of_poll: BTreeSet::new(),
             confirmations: Confirmations::default(),
-            start_budget: StartBudget::default(),
-            retries: RetrySchedule::default(),
+            retries: RetryWatch::default(),
             reloads: 0,
             situations: SituationBuilder::default(),
             saver: Saver::default(),

@@ -55,11 +55,10 @@ pub fn verify_restored(host: &mut Host, ctx: &mut Context) -> Progress {
     replica::verify_copy(host, ctx)
 }
 
-pub fn await_repair(host: &mut Host, work: &mut Work, ctx: &Context) -> Progress {
+pub fn await_repair(host: &Host, work: &mut Work, delay_ms: u64, ctx: &Context) -> Progress {
     let now = host.local(ctx);
-    if let Some(daemon) = &mut host.daemon {
-        let begin = || (now + daemon.retries.restore_delay_ms(now), daemon.reloads);
-        let (due_at, reloads) = *work.repair_wait.get_or_insert_with(begin);
+    if let Some(daemon) = &host.daemon {
+        let (due_at, reloads) = *work.repair_wait.get_or_insert((now + delay_ms, daemon.reloads));
         if now < due_at && reloads == daemon.reloads {
             return Again(250);
         }

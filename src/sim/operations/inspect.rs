@@ -19,5 +19,6 @@ pub fn inspect(host: &mut Host) -> Progress {
         running_as_primary: postgres.runs_as_primary(),
         unmanaged: postgres.server.as_ref().is_some_and(|server| server.unmanaged),
         numbered: postgres.cluster().is_some_and(|cluster| cluster.copy != 0),
+        replayed: host.daemon.as_ref().map(|it| it.retries.replayed()).unwrap_or_default(),
     }))
 }

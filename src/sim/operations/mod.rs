@@ -181,7 +181,9 @@ fn perform(world: &mut World, at: usize, work: &mut Work, operation: Operation) 
         Operation::CreateCluster { method } => bootstrap::create_cluster(host, work, &method, ctx),
         Operation::VerifyRestored { .. } => bootstrap::verify_restored(host, ctx),
         Operation::AwaitRecovery => recovery_target::await_recovery(host, work, ctx),
-        Operation::AwaitRepair { .. } => bootstrap::await_repair(host, work, ctx),
+        Operation::AwaitRepair { delay_ms, .. } => {
+            bootstrap::await_repair(host, work, delay_ms, ctx)
+        }
         Operation::CheckTarget => recovery_target::check_target(),
         Operation::CreateSuperuser | Operation::CreateRoles => bootstrap::create_roles(host, ctx),
         Operation::SealCluster => bootstrap::seal(host),

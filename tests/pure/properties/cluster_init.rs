@@ -257,7 +257,13 @@ fn start(id: RaftId, epoch: u64, journal: Journal, random: &mut Random) -> (Atte
     });
     let creation = Creation::of(&section(remote.is_some(), "a"));
     let local = Local { node: format!("n{id}"), creation, ..Local::default() };
-    let input = FlowInput::ClusterInit { epoch, has_data, runs, remote: remote.clone() };
+    let input = FlowInput::ClusterInit {
+        epoch,
+        has_data,
+        runs,
+        remote: remote.clone(),
+        earlier_attempts: 0,
+    };
     let attempt = Attempt { epoch, has_data, runs, remote, ..Attempt::default() };
     (attempt, Daemon::start(input, local, journal))
 }

@@ -326,6 +326,7 @@ fn generate(random: &mut Random) -> Vec<Run> {
     let mut methods = any_methods(random);
     let build = any_build(&methods, random);
     let input = FlowInput::ReplicaBuild {
+        earlier_attempts: 0,
         permission: build.permission.clone(),
         methods: methods.clone(),
         reinit: build.reinit.clone(),

@@ -320,6 +320,7 @@ fn stored_knowledge(world: &World, case: Case, upstream: Option<usize>) -> NodeF
         running_as_primary: case.has_current_knowledge && case.runs == Runs::Primary,
         unmanaged: case.unmanaged && case.runs != Runs::Nothing,
         numbered: true,
+        ..Inspection::default()
     };
     let upstream = known.map(source);
     let paused = case.paused && case.has_current_knowledge;

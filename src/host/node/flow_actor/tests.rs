@@ -54,7 +54,7 @@ async fn restart_timeout_is_consumed_by_requested_restart() {
     let limit = |input: FlowInput| flow_local(&node.context, &input).restart_timeout_ms;
     let restart = || {
         let start_as = StartAs::Primary { epoch: 1 };
-        FlowInput::Restart { start_as, crashed: false }
+        FlowInput::Restart { start_as, crashed: false, waited_ms: 0 }
     };
     assert_eq!(limit(FlowInput::Bootstrap { epoch: 1 }), None);
     assert_eq!((limit(restart()), limit(restart())), (Some(9), None));

@@ -13,7 +13,6 @@ use surus_pure::cluster::stop::is_in_service;
 use surus_pure::cluster::sync::removal::Inquiry;
 use surus_pure::config::{Dynamic, PostgresSettings, ReplicaMethod};
 use surus_pure::consensus::io::Input;
-use surus_pure::node::running_flows::retry_schedule;
 use surus_pure::node::situation::builder::{Built, Inputs, StopInputs};
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::{BUILT_IN_DELTA, Method};
@@ -74,9 +73,7 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
             is_suspended,
             is_bootstrapping,
             has_adoption_obstacle: seen.adoption.obstacle().is_some(),
-            delayed_sync_step: retry_schedule(&mut context.flows.borrow_mut())
-                .sync
-                .delayed_step(now),
+            delayed_sync_step: context.flows.borrow().retries.sync.delayed_step(now),
             polls: seen.server.looks,
             stop,
         })

@@ -5,10 +5,9 @@ use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
 use crate::operations::recovery_target::publish_progress;
-use crate::os::clock;
 use crate::postgres::datadir::bootstrap_marker::BootstrapMarker;
 use surus_pure::backoff::LONGEST_DELAY_MS;
-use surus_pure::node::running_flows::retry_schedule;
+use surus_pure::cluster::Millis;
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::recovery_target::RecoveryProgress;
 use surus_pure::postgres::restore::server_log::ended_before_target;
@@ -26,6 +25,7 @@ pub(crate) async fn await_repair(
     context: &Rc<NodeContext>,
     method: &str,
     obstacle: &str,
+    delay_ms: Millis,
 ) -> Result<Report, Problem> {
     let _doing = context.override_state(PgState::StartFailed);
     // The obstacle comes last, because a command's output and everything after it may be removed.
@@ -40,7 +40,7 @@ pub(crate) async fn await_repair(
     let delay_ms = if has_replayed && is_unchanged(context, method) == Ok(true) {
         LONGEST_DELAY_MS
     } else {
-        retry_schedule(&mut context.flows.borrow_mut()).restore_delay_ms(clock::now())
+        delay_ms
     };
     let (config, due) = (context.config(), Instant::now() + Duration::from_millis(delay_ms));
     while Instant::now() < due && Arc::ptr_eq(&config, &context.config()) {

@@ -5,15 +5,12 @@
 //! now asks for other data (P9).
 use serde_json::Value;
 
-use super::Creation;
-use crate::cluster::state::command::Command;
 use crate::config::{self, CustomMethod, Dynamic, Postgresql, StandbyCluster};
 use crate::flow::bootstrap::{self, Bootstrap, INITDB};
-use crate::flow::cluster_init::ClusterInit;
 use crate::flow::replica_build::{self, BASEBACKUP, ReplicaBuild};
 use crate::machine::Machine;
 use crate::machine::any::AnyMachine;
-use crate::operation::{BUILT_IN_DELTA, Operation};
+use crate::operation::BUILT_IN_DELTA;
 
 /// The sections of a node's file from which the cluster is created.
 #[derive(Clone, Copy)]
@@ -105,23 +102,6 @@ fn of_first_copy(
         _ => false,
     };
     is_outdated.then_some(Correction::Interrupt)
-}
-
-/// Puts the current `bootstrap.dcs` into `work`, if that proposes the new cluster. Adopted data has
-/// its own configuration, and a server cannot change its role at this point.
-pub fn update_proposal(
-    machine: &dyn AnyMachine,
-    section: &config::Bootstrap,
-    work: &mut Operation,
-) {
-    if let Operation::Propose { command } = work
-        && let Command::Initialised { config, .. } = command
-        && let Some(machine) = machine.as_any().downcast_ref::<Machine<ClusterInit>>()
-        && !machine.knowledge().has_data
-        && machine.knowledge().remote.is_some() == remote(&section.dcs).is_some()
-    {
-        *config = Creation::of(section).config();
-    }
 }
 
 #[cfg(test)]

@@ -45,7 +45,13 @@ fn delays<F: Flow>(flow: &F) -> String {
 /// Clients wait for most of these delays, as does an operator who has run a command.
 #[test]
 fn delays_have_expected_durations() {
-    let creation = FlowInput::ClusterInit { epoch: 1, has_data: false, runs: false, remote: None };
+    let creation = FlowInput::ClusterInit {
+        epoch: 1,
+        has_data: false,
+        runs: false,
+        remote: None,
+        earlier_attempts: 0,
+    };
     let found = [
         delays(&Node::default()),
         delays(&Bootstrap::default()),
@@ -133,7 +139,7 @@ fn start_timeout_depends_on_role_unless_overridden() {
     let limit = |start_as, crashed, restart_timeout_ms| {
         let primary_start_timeout_ms = 5_000;
         let local = Local { primary_start_timeout_ms, restart_timeout_ms, ..Local::default() };
-        super::restart(start_as, crashed, &local).start_timeout_ms
+        super::restart(start_as, crashed, 0, &local).start_timeout_ms
     };
     let (primary, standby) = (StartAs::Primary { epoch: 1 }, StartAs::Standby { source: None });
     assert_eq!(limit(primary.clone(), false, None), 5_000);
@@ -170,7 +176,7 @@ fn flows_that_stop_postgres_receive_stop_timeout() {
         FlowInput::Demote { mode: StopMode::Fast, release: None },
         FlowInput::StepDown { epoch: 1 },
         FlowInput::Switchover { epoch: 1, candidate: None },
-        FlowInput::Restart { start_as, crashed: false },
+        FlowInput::Restart { start_as, crashed: false, waited_ms: 0 },
     ] {
         let (flow, local) = (id_of(&input), Local { fast_stop_ms: 200_000, ..Local::default() });
         assert_eq!(initial_knowledge(input, local)["stop_ms"], json!(200_000), "{flow}");

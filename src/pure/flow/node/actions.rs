@@ -1,5 +1,5 @@
 //! The actions of the node flow, which copy data from a report or a situation into its knowledge.
-use super::{Action, Node};
+use super::{Action, Event, Failures, Node};
 use crate::cluster::sync::SyncStep;
 use crate::machine::Input;
 use crate::node::situation::{LeaseStatus, Situation};
@@ -14,6 +14,7 @@ impl Node {
                     self.inspection = inspection.clone();
                     self.stopped_here &= !inspection.postmaster_alive;
                     self.permission = None;
+                    self.failures.record_inspection(inspection);
                 }
             }
             Action::TakeRemote => {
@@ -23,6 +24,21 @@ impl Node {
                 let what = String::from(REINITIALIZE);
                 self.permission = Some(WipePermission::Operator { what });
             }
+            // The outage may be the cause of the failure.
+            Action::CountFailure
+                if matches!(input, Input::Event(Event::DelayCutShort { is_urgent: true })) => {}
+            Action::CountFailure => self.failures.count(&self.inspection),
+            Action::CountFailedCreation => {
+                self.failures.creations = self.failures.creations.saturating_add(1);
+            }
+            Action::NoteExit => self.failures.record_exit(),
+            Action::ForgetFailures => self.failures = Failures::default(),
+            Action::NoteOverdueStart => {
+                if let Input::Done { report: Report::StartOverdue { waited_ms, .. }, .. } = input {
+                    self.overdue_start = Some((self.epoch, *waited_ms));
+                }
+            }
+            Action::ForgetOverdueStart => self.overdue_start = None,
             Action::ForgetOwnStop => self.stopped_here = false,
             Action::NoteFailedPromotion => self.failed_timeline = self.reserved_timeline,
             Action::ForgetReinit => self.reinit = None,
@@ -40,6 +56,12 @@ impl Node {
     pub(super) fn apply_situation_action(&mut self, action: Action, s: &Situation) {
         match action {
             Action::NoteInspection
+            | Action::CountFailure
+            | Action::CountFailedCreation
+            | Action::NoteExit
+            | Action::ForgetFailures
+            | Action::NoteOverdueStart
+            | Action::ForgetOverdueStart
             | Action::PermitWipe
             | Action::ForgetOwnStop
             | Action::NoteFailedPromotion

@@ -19,12 +19,14 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
             has_data: node.own().has_copy(),
             runs: node.inspection.unmanaged,
             remote: node.remote.clone(),
+            earlier_attempts: node.failures.creations,
         }),
         Activity::RunReplicaBuildFlow => Operation::Run(FlowInput::ReplicaBuild {
             permission: node.permission.clone().unwrap_or(WipePermission::OwnLeftovers),
             methods: node.rules.methods.clone(),
             reinit: node.reinit.clone().unwrap_or_default(),
             creates: false,
+            earlier_attempts: 0,
         }),
         Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Immediate },
         Activity::RunRejoinFlow => Operation::Run(FlowInput::Rejoin {
@@ -54,10 +56,7 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
         Activity::RunStepDownFlow => Operation::Run(FlowInput::StepDown { epoch }),
         // The node is already the primary, on the timeline that was reserved for it.
         Activity::LeaveStandby => Operation::Propose { command: leave_standby_command(epoch) },
-        Activity::RunRecoveryFlow => Operation::Run(FlowInput::Restart {
-            start_as: StartAs::Primary { epoch },
-            crashed: true,
-        }),
+        Activity::RunRecoveryFlow => Operation::Run(recovery(node)),
         Activity::RunRestartFlow => Operation::Run(restart(node)),
         Activity::RunSwitchoverFlow => Operation::Run(FlowInput::Switchover {
             epoch,
@@ -96,13 +95,23 @@ fn failover(node: &Node) -> Operation {
     Operation::Run(FlowInput::Demote { mode: StopMode::Immediate, release })
 }
 
+fn recovery(node: &Node) -> FlowInput {
+    let overdue = node.overdue_start.filter(|(epoch, _)| *epoch == node.epoch);
+    let waited_ms = overdue.map_or(0, |(_, waited_ms)| waited_ms);
+    FlowInput::Restart {
+        start_as: StartAs::Primary { epoch: node.epoch },
+        crashed: true,
+        waited_ms,
+    }
+}
+
 fn restart(node: &Node) -> FlowInput {
     let start_as = if node.writes {
         StartAs::Primary { epoch: node.epoch }
     } else {
         StartAs::Standby { source: node.upstream.clone() }
     };
-    FlowInput::Restart { start_as, crashed: false }
+    FlowInput::Restart { start_as, crashed: false, waited_ms: 0 }
 }
 
 fn promotion(node: &Node) -> FlowInput {
@@ -173,13 +182,20 @@ mod tests {
         let promote = FlowInput::Promote { epoch: 4, pre_promote, start_needed, set_aside };
         let (permission, reinit) = (WipePermission::OwnLeftovers, ReinitOptions::default());
         let (methods, creates) = (Vec::new(), false);
-        let build = FlowInput::ReplicaBuild { permission, methods, reinit, creates };
+        let build =
+            FlowInput::ReplicaBuild { permission, methods, reinit, creates, earlier_attempts: 0 };
         let reason = String::from("the holder cannot serve as the leader");
         let release = Some(Release { epoch: 4, reason, hand_over_to: None });
         let mode = StopMode::Immediate;
         for (activity, input) in [
-            (Activity::RunRecoveryFlow, FlowInput::Restart { start_as: primary(), crashed: true }),
-            (Activity::RunRestartFlow, FlowInput::Restart { start_as: primary(), crashed: false }),
+            (
+                Activity::RunRecoveryFlow,
+                FlowInput::Restart { start_as: primary(), crashed: true, waited_ms: 0 },
+            ),
+            (
+                Activity::RunRestartFlow,
+                FlowInput::Restart { start_as: primary(), crashed: false, waited_ms: 0 },
+            ),
             (Activity::RunPromoteFlow, promote),
             (Activity::RunReplicaBuildFlow, build),
             (Activity::RunDemotionFlow, FlowInput::Demote { mode, release: None }),

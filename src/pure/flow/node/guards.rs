@@ -79,7 +79,7 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
         Guard::SourceIsOutdated => source_is_outdated(node, s),
         // These guards are evaluated from a report or from the knowledge.
         Guard::HasDiverged | Guard::HasDivergedInPause | Guard::HasDivergedFromRemote => false,
-        Guard::PromotionWasDeclined | Guard::IsStandby => false,
+        Guard::PromotionWasDeclined | Guard::IsStandby | Guard::StartIsOverdue => false,
         // These guards are evaluated from the assessment above.
         Guard::IsUnmanagedAtStop | Guard::IsUnmanaged | Guard::IsFailedBootstrap => false,
         Guard::AttemptRuns | Guard::IsReplaceable | Guard::LeadsWithForeignData => false,
@@ -89,7 +89,7 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
         Guard::LeadsUnpromoted | Guard::IsWritable | Guard::MustBeRebuilt => false,
         Guard::LeadsUnguarded | Guard::LeaderMustStart | Guard::ReplicaMustStart => false,
         Guard::MustBuild | Guard::CanFollow | Guard::CanRejoin => false,
-        Guard::WaitsWithoutUpstream | Guard::MustStandBy => false,
+        Guard::WaitsWithoutUpstream | Guard::MustStandBy | Guard::ExitsRepeatedly => false,
     }
 }
 
@@ -159,6 +159,7 @@ pub fn assessed_by(guard: Guard) -> Option<Assessment> {
         Guard::MustBeRebuilt => Assessment::ReplicaToRebuild,
         Guard::MustBuild => Assessment::WithoutCopy,
         Guard::CanFollow => Assessment::RunningReplica,
+        Guard::ExitsRepeatedly => Assessment::ExitingStandby,
         Guard::CanRejoin => Assessment::StoppedReplica,
         Guard::WaitsWithoutUpstream => Assessment::WaitingReplica,
         Guard::MustStandBy => Assessment::StoppedWithoutUpstream,

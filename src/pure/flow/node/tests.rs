@@ -227,7 +227,7 @@ fn decides(was_primary: bool, local: LocalServer) -> Machine<Node> {
 fn only_standby_is_started_while_leader_is_not_ready() {
     for (was_primary, next) in [(false, State::StandingBy), (true, State::Inspecting)] {
         let mut node = decides(was_primary, LocalServer::default());
-        node.handle(Input::Elapsed { visit: node.visit(), delay: Delay::StandByDelay });
+        node.handle(Input::Elapsed { visit: node.visit(), delay: Delay::LeaderDelay });
         assert_eq!(node.state(), next);
     }
 }

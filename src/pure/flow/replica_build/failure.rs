@@ -13,7 +13,7 @@ const FAILURES_MAX: usize = 10;
 const PROBLEM_CHARS_MAX: usize = 600;
 
 /// The number of failed rounds after which a node lets another member try to create the cluster.
-const ROUNDS_TO_CREATE: u32 = 5;
+pub(super) const ROUNDS_TO_CREATE: u32 = 5;
 
 /// A failed attempt of one method.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::ReplicaBuild;
+use super::failure::ROUNDS_TO_CREATE;
 use crate::cluster::Millis;
 use crate::machine::Input;
 use crate::operation::{Report, StartFault};
@@ -55,7 +56,8 @@ impl ReplicaBuild {
     pub(super) fn round_delay_ms(&self) -> Millis {
         let copies = self.useless_copies.min(self.attempt.saturating_add(1));
         let penalized = copies.saturating_sub(COPIES_WITHOUT_PENALTY).min(PENALIZED_COPIES_MAX);
-        self.retry_ms(self.attempt) << (2 * penalized)
+        let earlier_rounds = self.earlier_attempts.saturating_mul(ROUNDS_TO_CREATE);
+        self.retry_ms(self.attempt.saturating_add(earlier_rounds)) << (2 * penalized)
     }
 }
 

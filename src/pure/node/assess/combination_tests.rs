@@ -25,6 +25,7 @@ fn inspections() -> Vec<Inspection> {
                 running_as_primary: bits & 1 != 0,
                 unmanaged: bits & 2 != 0,
                 numbered: bits & 4 != 0,
+                ..Inspection::default()
             });
         }
     }
@@ -101,6 +102,7 @@ fn each(mut check: impl FnMut(&Own, &Situation, Assessment)) {
                 reinit_kept: bits & 4 != 0,
                 epoch: if bits & 1 != 0 { 3 } else { 4 },
                 stopped_here: bits & 2 != 0,
+                is_exit_repeated: bits == 7,
             };
             for situation in &situations {
                 check(&own, situation, assess(&own, situation));
@@ -152,6 +154,7 @@ fn unqueryable_old_primary_is_stopped() {
             reinit_kept: false,
             epoch: 3,
             stopped_here: false,
+            is_exit_repeated: false,
         };
         let leader = Some(String::from("b"));
         let system_identifier = Some(CLUSTER.to_owned());

@@ -31,6 +31,7 @@ fn own_of(inspection: &Inspection) -> Own<'_> {
         reinit_kept: false,
         epoch: 0,
         stopped_here: false,
+        is_exit_repeated: false,
     }
 }
 

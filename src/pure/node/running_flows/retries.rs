@@ -1,43 +1,34 @@
-//! Schedules the attempts of the flows after a failure (P12).
+//! Tells the flows when a delay between attempts need not last, and when their failures are over.
 //!
-//! A chart's retry delay is the first delay. One [`Backoff`] lengthens it for all flows of a node,
-//! because a lasting fault may fail another step in each attempt. The schedule is not stored, so a
-//! restarted daemon begins with the first delay.
+//! Each flow counts its failures and chooses its delays (P12). It has no clock, so it receives the
+//! facts that depend on time as an [`Occurrence`]. This module only reads the flows and their
+//! directives.
 mod sync_step;
 
-use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
-use crate::backoff::{Backoff, LONGEST_DELAY_MS, Limits};
+use crate::backoff::LONGEST_DELAY_MS;
+use crate::backoff::outage::lacks_primary;
 use crate::chart::Name;
 use crate::cluster::Millis;
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
-use crate::flow::bootstrap;
 use crate::flow::cutover::{self, Cutover};
 use crate::flow::node::{Node, State};
 use crate::flow::replica_build::{self, ReplicaBuild};
 use crate::flow::rollout::Rollout;
 use crate::flow::standby_leader::{self, StandbyLeader};
-use crate::machine::any::AnyMachine;
+use crate::machine::any::{AnyMachine, Occurrence};
 use crate::machine::stack::Directive;
 use crate::machine::{Flow, Machine};
 use crate::node::situation::{LocalServer, OperatorRequests, Situation};
-use crate::operation::{Inspection, Operation, Source};
+use crate::operation::Source;
 use crate::postgres::wal::lsn::Lsn;
 use sync_step::SyncRetries;
 
-/// The delays of the charts after which a flow repeats an attempt.
-const RETRY_DELAYS: [&str; 3] = ["retry_delay", "start_delay", "behind_remote_delay"];
-/// No change shortens the delay of a build below this.
-const SHORTEST_BUILD_DELAY_MS: Millis = 2_000;
 /// The time in service after which an attempt counts as a success. Replay may fail at the same
 /// record after every start, although the server has already accepted connections.
 const SUCCESS_MS: Millis = LONGEST_DELAY_MS;
-/// The delays between attempts to bring a restored backup into service.
-const RESTORE_DELAYS: Limits = Limits::up_to_a_minute(bootstrap::RETRY_MS);
-const REPEATED_EXIT: &str =
-    "PostgreSQL has exited again without replaying more WAL; see its log for the cause";
 
 /// What a driver knows in addition to the situation.
 #[derive(Clone, Copy)]
@@ -74,11 +65,12 @@ struct Circumstances {
 }
 
 impl Circumstances {
-    fn of(situation: &Situation, around: Surroundings, last: &Inspection) -> Circumstances {
+    /// `was_primary` is the role of the server at the last inspection.
+    fn of(situation: &Situation, around: Surroundings, was_primary: bool) -> Circumstances {
         let Surroundings { name, reloads, cluster, dynamic, leader, .. } = around;
         let is_outage = lacks_primary(cluster, dynamic, leader);
         let local = &situation.local;
-        let is_primary = local.in_recovery.map_or(last.running_as_primary, |it| !it);
+        let is_primary = local.in_recovery.map_or(was_primary, |it| !it);
         let may_write =
             local.armed.is_some() || local.postmaster_alive && is_primary && !local.foreign;
         let leader_sql = leader.filter(|it| it.name != name).and_then(|it| it.sql.as_ref());
@@ -92,7 +84,7 @@ impl Circumstances {
             upstream: None,
             remote_timeline: situation.standby.remote_timeline,
             leader_timeline: leader_sql.map_or(0, |sql| sql.timeline),
-            is_urgent: is_outage || may_write || commits_may_wait_for(name, cluster, dynamic),
+            is_urgent: situation.cluster.awaits_member || may_write,
         };
         if !is_outage {
             circumstances.epoch = cluster.lease.as_ref().map(|lease| lease.epoch);
@@ -102,26 +94,19 @@ impl Circumstances {
     }
 }
 
-/// A running retry delay.
+/// A running delay between attempts.
 #[derive(Clone, Copy, Debug)]
 struct Wait {
     flow: &'static str,
     visit: u64,
-    /// The index of the delay in the flow's chart.
-    delay: usize,
     /// No change ends the delay earlier. Otherwise a member whose failure changes the lease would
     /// retry without a pause.
     earliest_at: Millis,
-    due_at: Millis,
 }
 
-/// The failures of the flows of one daemon run.
+/// What has happened around the attempts of one daemon run.
 #[derive(Clone, Debug, Default)]
-pub struct RetrySchedule {
-    backoff: Backoff,
-    restore: Backoff,
-    /// The failed rounds of all builds with which this node has tried to create the cluster.
-    first_copy: Backoff,
+pub struct RetryWatch {
     pub sync: SyncRetries,
     wait: Option<Wait>,
     circumstances: Circumstances,
@@ -130,21 +115,17 @@ pub struct RetrySchedule {
     has_changed: bool,
     /// The time since which the node has been in service without a failure.
     serving_since: Option<Millis>,
-    /// The last state of the `node` flow, and its last inspection.
+    /// The last state of the `node` flow.
     node_state: Option<State>,
-    inspection: Inspection,
-    /// True from the exit of a standby until the `node` flow has chosen its response.
-    has_exited: bool,
-    /// The last known replay position.
+    /// Whether that flow's last inspection found a running primary.
+    was_primary: bool,
     replayed: Lsn,
-    /// The furthest replay position at an exit since the last success.
-    furthest_exit: Option<Lsn>,
 }
 
-impl RetrySchedule {
+impl RetryWatch {
     /// Records the situation. Call this before the flows receive it.
     pub fn observe(&mut self, situation: &Situation, around: Surroundings) {
-        let mut circumstances = Circumstances::of(situation, around, &self.inspection);
+        let mut circumstances = Circumstances::of(situation, around, self.was_primary);
         if circumstances.remote_timeline == 0 {
             circumstances.remote_timeline = self.circumstances.remote_timeline;
         }
@@ -169,150 +150,68 @@ impl RetrySchedule {
         }
     }
 
-    /// Returns an earlier timer for the retry delay of `machine`, if a change has ended that delay.
-    pub fn shortened_delay(&mut self, machine: &dyn AnyMachine, now: Millis) -> Option<Directive> {
-        let wait = self.wait.as_mut()?;
-        let due_at = wait.earliest_at.max(now);
-        let is_waiting = wait.flow == machine.flow() && wait.visit == machine.visit();
-        if !is_waiting || !self.has_changed || due_at >= wait.due_at {
-            return None;
-        }
-        wait.due_at = due_at;
-        Some(Directive::Wake { visit: wait.visit, delay: wait.delay, after: due_at - now })
+    /// Returns the last known replay position, which an inspection reports.
+    pub fn replayed(&self) -> Lsn {
+        self.replayed
     }
 
-    /// Records a step of any flow, and applies the schedule to the step's `directives`.
-    pub fn apply(&mut self, machine: &dyn AnyMachine, directives: &mut [Directive], now: Millis) {
+    /// Records a step of any flow. If the step begins a delay that can be cut short, returns the
+    /// time in ms after which the driver must ask for the flow's [`RetryWatch::occurrence`].
+    pub fn observe_step(
+        &mut self,
+        machine: &dyn AnyMachine,
+        directives: &[Directive],
+        now: Millis,
+    ) -> Option<Millis> {
         // A transition without a target has no directives, and neither has one into an idle state.
-        let has_entered_state = !directives.is_empty();
-        if has_entered_state && machine.flow() != Rollout::ID && self.wait.take().is_some() {
+        let has_entered_state = !directives.is_empty() && machine.flow() != Rollout::ID;
+        if has_entered_state && (self.wait.take().is_some() || begins_round(machine)) {
             self.has_changed = false;
         }
         if is_in_service(machine) {
             self.serving_since.get_or_insert(now);
         }
         if let Some(node) = machine.as_any().downcast_ref::<Machine<Node>>() {
-            self.follow_node(node, directives, now);
+            self.observe_node(node, now);
         }
-        if has_entered_state && begins_round(machine) {
-            self.has_changed = false;
-        }
-        for directive in directives {
-            if let Directive::Wake { visit, delay, after } = directive
-                && machine.delay_name(*delay).is_some_and(|name| RETRY_DELAYS.contains(&name))
-            {
-                let flow = machine.flow();
-                let (earliest_at, due_at) = match machine.as_any().downcast_ref() {
-                    Some(build) => {
-                        (now + SHORTEST_BUILD_DELAY_MS, self.of_build(build, *after, now))
-                    }
-                    None => (now + *after, self.record_failure(*after, now)),
-                };
-                let due_at = if self.has_changed { earliest_at } else { due_at };
-                self.wait = Some(Wait { flow, visit: *visit, delay: *delay, earliest_at, due_at });
-                *after = due_at - now;
-            }
-        }
+        let (shortest_ms, after) = directives.iter().find_map(|directive| match directive {
+            Directive::Wake { delay, after, .. } => Some((machine.shortest_delay(*delay)?, *after)),
+            _ => None,
+        })?;
+        let (flow, visit) = (machine.flow(), machine.visit());
+        self.wait = Some(Wait { flow, visit, earliest_at: now + shortest_ms });
+        self.serving_since = None;
+        (shortest_ms < after).then_some(shortest_ms)
     }
 
-    /// Records that a restored backup could not be brought into service, and returns the delay.
-    pub fn restore_delay_ms(&mut self, now: Millis) -> Millis {
-        self.restore.record_failure(now, RESTORE_DELAYS, 0);
-        self.restore.due_at() - now
-    }
-
-    /// Returns the time of a build's next attempt. A build stores its failures, and has already
-    /// lengthened its delay. Each attempt to create the cluster begins a new build, however.
-    fn of_build(&mut self, build: &Machine<ReplicaBuild>, delay_ms: Millis, now: Millis) -> Millis {
-        if build.knowledge().creates && build.state() == replica_build::State::BackingOff {
-            self.first_copy.record_failure(now, replica_build::DELAYS, 0);
-            return self.first_copy.due_at().max(now + delay_ms);
-        }
-        now + delay_ms
-    }
-
-    /// Returns the time of the next attempt. A failure during an outage does not lengthen later
-    /// delays, because the outage may be its cause.
-    fn record_failure(&mut self, first_ms: Millis, now: Millis) -> Millis {
-        self.end_service(now);
-        if self.circumstances.is_urgent {
-            return now + first_ms;
-        }
-        // While a standby runs, its replay position does not measure the failed step's progress.
-        let reached = if self.inspection.postmaster_alive { 0 } else { self.replayed.0 };
-        self.backoff.record_failure(now, Limits::up_to_a_minute(first_ms), reached);
-        self.backoff.due_at()
-    }
-
-    fn end_service(&mut self, now: Millis) {
-        if self.serving_since.take().is_some_and(|since| now >= since + SUCCESS_MS) {
-            self.backoff.record_success();
-            self.furthest_exit = None;
-        }
-    }
-
-    /// Treats the repeated exit of a standby as a failure of the step that would start it again.
-    fn follow_node(&mut self, node: &Machine<Node>, directives: &mut [Directive], now: Millis) {
-        let (state, inspection) = (node.state(), &node.knowledge().inspection);
+    fn observe_node(&mut self, node: &Machine<Node>, now: Millis) {
+        let (state, known) = (node.state(), node.knowledge());
         let previous = self.node_state.replace(state);
-        self.inspection.clone_from(inspection);
-        if previous == Some(state) {
-            return;
+        self.was_primary = known.inspection.running_as_primary;
+        if previous == Some(State::AdjustingSync) && state != State::AdjustingSync {
+            self.sync.record(known, now);
         }
-        self.restore.record_success();
-        if previous == Some(State::AdjustingSync) {
-            self.sync.record(node.knowledge(), now);
-        }
-        let was_running = inspection.postmaster_alive;
-        match state {
-            State::Inspecting => {
-                self.has_exited = previous.is_some_and(|it| runs_standby(it, was_running));
-            }
-            State::Deciding => {
-                if let DataDirectory::Present { lsn, .. } = inspection.data {
-                    self.replayed = self.replayed.max(lsn);
-                }
-            }
-            _ => {
-                let has_exited = std::mem::take(&mut self.has_exited) && !was_running;
-                if has_exited && starts_standby(state) && self.is_repeated_exit(now) {
-                    fail_work(directives);
-                }
-            }
+        if state == State::Deciding && !known.inspection.postmaster_alive {
+            self.serving_since = None;
         }
     }
 
-    /// Records an exit. Returns true if the next start must wait for a delay.
-    fn is_repeated_exit(&mut self, now: Millis) -> bool {
-        self.end_service(now);
-        let is_repeated = self.furthest_exit.is_some_and(|furthest| self.replayed <= furthest);
-        self.furthest_exit = self.furthest_exit.max(Some(self.replayed));
-        let has_changed = std::mem::take(&mut self.has_changed);
-        is_repeated && !has_changed && !self.circumstances.is_urgent
+    /// Returns true if the running delay will be cut short as soon as that is allowed.
+    pub fn is_hastened(&self) -> bool {
+        self.has_changed || self.circumstances.is_urgent
     }
-}
 
-/// Returns true if the `node` flow leaves this state for an inspection when a standby exits.
-fn runs_standby(state: State, was_running: bool) -> bool {
-    use State::*;
-    matches!(
-        state,
-        Following | Retargeting | Comparing | DivergenceUnknown | Detaching | StandbyLeading
-    ) || state == Deciding && was_running
-}
-
-fn starts_standby(state: State) -> bool {
-    matches!(state, State::AwaitingLeader | State::StandingBy | State::StandbyLeading)
-}
-
-fn fail_work(directives: &mut [Directive]) {
-    for directive in directives {
-        if let Directive::Begin { visit, .. } | Directive::RunFlow { visit, .. } = *directive {
-            *directive = Directive::Begin {
-                visit,
-                operation: Operation::Fail { problem: REPEATED_EXIT.into() },
-            };
+    /// Returns what this flow must be told. The driver asks for it with each situation, and after
+    /// the time that [`RetryWatch::observe_step`] has returned.
+    pub fn occurrence(&self, machine: &dyn AnyMachine, now: Millis) -> Option<Occurrence<'static>> {
+        if self.serving_since.is_some_and(|since| now >= since + SUCCESS_MS) {
+            return Some(Occurrence::ServiceLasted);
         }
+        let wait =
+            self.wait.filter(|it| it.flow == machine.flow() && it.visit == machine.visit())?;
+        let (has_changed, is_urgent) = (self.has_changed, self.circumstances.is_urgent);
+        let cut_short = Occurrence::DelayCutShort { has_changed, is_urgent };
+        (self.is_hastened() && now >= wait.earliest_at).then_some(cut_short)
     }
 }
 

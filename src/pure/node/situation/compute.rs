@@ -8,6 +8,7 @@ use super::{
     HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy, Situation, Sources,
     SyncStatus,
 };
+use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Election};
@@ -115,7 +116,11 @@ fn pause_ends(s: &Sources) -> bool {
 
 fn known_cluster(s: &Sources, lease: &LeaseStatus) -> KnownCluster {
     let is_ours = s.cluster.lease.as_ref().is_some_and(|known| known.holder == s.own);
+    let leader = s.cluster.lease.as_ref().and_then(|known| s.fresh(known.holder));
+    let is_needed = |name| commits_may_wait_for(name, s.cluster, s.dynamic);
     KnownCluster {
+        awaits_member: lacks_primary(s.cluster, s.dynamic, leader)
+            || s.cluster.name_of(s.own).is_some_and(is_needed),
         system_identifier: s.cluster.system_identifier().map(str::to_string),
         config_version: s.cluster.config_version,
         reserved_timeline: s.cluster.leader_timeline(),

@@ -12,7 +12,10 @@ use surus_pure::node::cutover_part::Cue;
 use surus_pure::operation::{Assignment, Part};
 
 pub fn cutover_event(b: &mut Bytes) -> Event {
-    any_variant!(b, Event: SituationChanged(cutover_cue(b)), PostgresDied)
+    any_variant!(b, Event:
+        SituationChanged(cutover_cue(b)), PostgresDied, DelayCutShort { is_urgent: b.flag() },
+        ServiceLasted,
+    )
 }
 
 fn cutover_cue(b: &mut Bytes) -> Cue {

@@ -24,6 +24,7 @@ pub fn situation(b: &mut Bytes) -> Situation {
             config_version: b.number(),
             reserved_timeline: small(b),
             lease_is_awaited: b.flag(),
+            awaits_member: b.flag(),
         },
         local: local_server(b),
         upstream: b.some(source),

@@ -11,13 +11,20 @@ use surus_pure::operation::FlowInput;
 
 pub fn flow_input(b: &mut Bytes) -> FlowInput {
     any_variant!(b, FlowInput:
-        ClusterInit { epoch: b.number(), has_data: b.flag(), runs: b.flag(), remote: b.some(remote) },
+        ClusterInit {
+            epoch: b.number(),
+            has_data: b.flag(),
+            runs: b.flag(),
+            remote: b.some(remote),
+            earlier_attempts: small(b),
+        },
         Bootstrap { epoch: b.number() },
         ReplicaBuild {
             permission: permission(b),
             methods: methods(b),
             reinit: reinit(b),
             creates: b.flag(),
+            earlier_attempts: small(b),
         },
         Rejoin { source: source(b), rules: rules(b) },
         Promote {
@@ -28,7 +35,7 @@ pub fn flow_input(b: &mut Bytes) -> FlowInput {
         },
         Demote { mode: mode(b), release: b.some(release) },
         Switchover { epoch: b.number(), candidate: b.some(name) },
-        Restart { start_as: start_as(b), crashed: b.flag() },
+        Restart { start_as: start_as(b), crashed: b.flag(), waited_ms: b.number() },
         StandbyLeader { epoch: b.number(), remote: remote(b) },
         StepDown { epoch: b.number() },
     )

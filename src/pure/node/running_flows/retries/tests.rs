@@ -1,22 +1,22 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::backoff::outage::commits_may_wait_for;
+use crate::chart::Names;
 use crate::cluster::state::{FailoverRequest, Lease, Purpose};
-use crate::flow::node::Delay;
-use crate::machine::Record;
+use crate::machine::{FollowsSituation, Record};
 use crate::operation::WipePermission;
 use crate::postgres::state::PgState;
 
-/// A stopped replica of a primary that accepts writes.
+/// The stopped replica b of a primary that accepts writes.
 struct Replica {
-    schedule: RetrySchedule,
+    watch: RetryWatch,
     now: Millis,
     reloads: u64,
     situation: Situation,
     cluster: ClusterState,
     dynamic: Dynamic,
     leader: Facts,
-    inspection: Inspection,
 }
 
 fn at<F: Flow>(state: &str, knowledge: F) -> Machine<F> {
@@ -28,14 +28,13 @@ impl Replica {
         let lease = Some(Lease::new(1, 4, 3_000, Purpose::Lead));
         let sql = Some(SqlFacts::default());
         let mut replica = Replica {
-            schedule: RetrySchedule::default(),
+            watch: RetryWatch::default(),
             now: 0,
             reloads: 0,
             situation: Situation::default(),
             cluster: ClusterState { lease, ..ClusterState::default() },
             dynamic: Dynamic::default(),
             leader: Facts { state: PgState::Running, sql, ..Facts::default() },
-            inspection: Inspection::default(),
         };
         replica.observe();
         replica
@@ -46,86 +45,55 @@ impl Replica {
     }
 
     fn observe(&mut self) {
-        let around = Surroundings {
-            now: self.now,
-            name: "b",
-            reloads: self.reloads,
-            cluster: &self.cluster,
-            dynamic: &self.dynamic,
-            leader: self.cluster.lease.as_ref().and(Some(&self.leader)),
-        };
-        self.schedule.observe(&self.situation, around);
+        let (cluster, dynamic) = (&self.cluster, &self.dynamic);
+        let leader = cluster.lease.as_ref().and(Some(&self.leader));
+        self.situation.cluster.awaits_member =
+            lacks_primary(cluster, dynamic, leader) || commits_may_wait_for("b", cluster, dynamic);
+        let (now, reloads) = (self.now, self.reloads);
+        let around = Surroundings { now, name: "b", reloads, cluster, dynamic, leader };
+        self.watch.observe(&self.situation, around);
     }
 
-    fn machine(&self, state: &str) -> Machine<Node> {
-        at(state, Node { inspection: self.inspection.clone(), ..Node::default() })
+    /// Enters a state whose delays last a minute. Returns the shortest time of such a delay.
+    fn enter<F: FollowsSituation>(&mut self, machine: &Machine<F>) -> Option<Millis> {
+        let delays = F::Names::CHART.delays_of(machine.state().index());
+        let timer = |delay| Directive::Wake { visit: machine.visit(), delay, after: 60_000 };
+        let directives = Vec::from_iter([Directive::Cancel].into_iter().chain(delays.map(timer)));
+        self.watch.observe_step(machine, &directives, self.now)
     }
 
-    /// Enters a state of the `node` flow, and returns `directive` as the schedule has changed it.
-    fn enter(&mut self, state: &str, directive: Directive) -> Directive {
-        let mut directives = [directive];
-        self.schedule.apply(&self.machine(state), &mut directives, self.now);
-        directives[0].clone()
+    /// Ends a delay, fails the next attempt, and returns the waiting flow.
+    fn fail(&mut self) -> Machine<Node> {
+        let waiting = at("waiting_to_retry", Node::default());
+        self.enter(&waiting);
+        assert_eq!(self.enter(&at("rejoining", Node::default())), None);
+        assert_eq!(self.enter(&waiting), Some(2_000));
+        waiting
     }
 
-    /// Fails an attempt, and returns the delay in seconds.
-    fn fail(&mut self) -> u64 {
-        self.enter("inspecting", Directive::Cancel);
-        self.enter("rejoining", Directive::Cancel);
-        let (visit, delay) = (self.machine("waiting_to_retry").visit(), Delay::RetryDelay.index());
-        seconds(&self.enter("waiting_to_retry", Directive::Wake { visit, delay, after: 2_000 }))
-    }
-
-    /// Returns the seconds that remain if the current circumstances end the delay.
-    fn shortened(&mut self) -> Option<u64> {
-        self.observe();
-        let machine = self.machine("waiting_to_retry");
-        self.schedule.shortened_delay(&machine, self.now).as_ref().map(seconds)
-    }
-
-    /// Serves for `ms` and exits at the position `lsn`. Returns true if the restart is immediate.
-    fn restarts_at_once(&mut self, ms: Millis, lsn: u64) -> bool {
-        self.enter("following", Directive::Cancel);
-        self.replay(lsn);
+    /// Returns true if the flow gets an event after `ms`.
+    fn is_told<F: FollowsSituation>(&mut self, machine: &Machine<F>, ms: Millis) -> bool {
         self.now += ms;
-        self.enter("inspecting", Directive::Cancel);
-        self.enter("deciding", Directive::Cancel);
-        let start = Directive::Begin {
-            visit: 1,
-            operation: Operation::AwaitLeader { source: Source::default() },
-        };
-        self.enter("awaiting_leader", start.clone()) == start
-    }
-
-    fn replay(&mut self, lsn: u64) {
-        let sql = SqlFacts { in_recovery: true, replay_lsn: Lsn(lsn), ..SqlFacts::default() };
-        self.schedule.observe_poll(Some(&sql));
-    }
-}
-
-fn seconds(directive: &Directive) -> u64 {
-    let Directive::Wake { after, .. } = directive else { panic!("{directive:?} is no timer") };
-    after / 1000
-}
-
-#[test]
-fn delay_grows_until_lasting_service_or_new_progress() {
-    let mut replica = Replica::new();
-    assert_eq!([(); 7].map(|()| replica.fail()), [2, 4, 8, 16, 32, 60, 60]);
-    for (ms, expected) in [(59_000, 60), (60_000, 2)] {
-        replica.enter("following", Directive::Cancel);
-        replica.now += ms;
-        assert_eq!(replica.fail(), expected, "after {ms} ms in service");
-    }
-    for (is_running, lsn, expected) in [(false, 0, 4), (false, 7, 2), (false, 7, 4), (true, 9, 8)] {
-        replica.inspection.postmaster_alive = is_running;
-        replica.replay(lsn);
-        assert_eq!(replica.fail(), expected, "at {lsn}");
+        self.observe();
+        let what = self.watch.occurrence(machine, self.now);
+        what.and_then(|what| machine.knowledge().event_of(what)).is_some()
     }
 }
 
 #[test]
-fn change_ends_delay_without_reset() {
+fn only_uninterrupted_minute_of_service_is_a_success() {
+    let (mut replica, following) = (Replica::new(), at("following", Node::default()));
+    for interruption in ["waiting_to_retry", "deciding"] {
+        replica.enter(&following);
+        assert!(!replica.is_told(&following, 59_000));
+        replica.enter(&at(interruption, Node::default()));
+    }
+    replica.enter(&following);
+    assert!(!replica.is_told(&following, 59_000) && replica.is_told(&following, 1_000));
+}
+
+#[test]
+fn change_ends_only_the_current_delay() {
     let changes: [fn(&mut Replica); 8] = [
         |it| it.reloads += 1,
         |it| it.leader.sql = Some(SqlFacts { timeline: 2, ..SqlFacts::default() }),
@@ -138,12 +106,13 @@ fn change_ends_delay_without_reset() {
     ];
     for (index, change) in changes.iter().enumerate() {
         let mut replica = Replica::new();
-        assert_eq!([(); 3].map(|()| replica.fail()), [2, 4, 8]);
-        replica.now += 1_000;
-        assert_eq!(replica.shortened(), None);
+        let waiting = replica.fail();
+        assert!(!replica.is_told(&waiting, 9_000));
+        let waiting = replica.fail();
         change(&mut replica);
-        assert_eq!(replica.shortened(), Some(1), "change {index}");
-        assert_eq!(replica.fail(), 16, "change {index}");
+        assert!(!replica.is_told(&waiting, 1_000) && replica.is_told(&waiting, 1_000), "{index}");
+        let waiting = replica.fail();
+        assert!(!replica.is_told(&waiting, 9_000), "change {index}");
     }
 }
 
@@ -166,11 +135,11 @@ fn urgent_attempt_keeps_first_delay() {
     ];
     for (index, outage) in outages.iter().enumerate() {
         let mut replica = Replica::new();
-        assert_eq!([(); 3].map(|()| replica.fail()), [2, 4, 8]);
-        replica.now += 3_000;
+        let waiting = replica.fail();
         outage(&mut replica);
-        assert_eq!(replica.shortened(), Some(0), "outage {index}");
-        assert_eq!([(); 3].map(|()| replica.fail()), [2; 3], "outage {index}");
+        assert!(replica.is_told(&waiting, 3_000), "outage {index}");
+        let waiting = replica.fail();
+        assert!(!replica.is_told(&waiting, 1_999) && replica.is_told(&waiting, 1), "{index}");
     }
 }
 
@@ -180,18 +149,8 @@ fn standby_cluster_without_leader_has_no_outage() {
     replica.configure(&json!({"standby_cluster": {"host": "a"}}));
     replica.cluster.lease = None;
     replica.observe();
-    assert_eq!([(); 3].map(|()| replica.fail()), [2, 4, 8]);
-}
-
-#[test]
-fn only_repeated_exit_without_progress_is_delayed() {
-    let mut replica = Replica::new();
-    let exits = [(0, 5), (0, 5), (0, 4), (0, 6), (59_000, 6), (60_000, 6), (0, 6)];
-    let immediate = exits.map(|(ms, lsn)| replica.restarts_at_once(ms, lsn));
-    assert_eq!(immediate, [true, false, false, true, false, true, false]);
-    replica.cluster.lease = None;
-    replica.observe();
-    assert!((0..3).all(|_| replica.restarts_at_once(0, 6)), "this member may end the outage");
+    let waiting = replica.fail();
+    assert!(!replica.is_told(&waiting, 9_000));
 }
 
 /// A leader that cannot start must not make another member repeat its restore every few seconds.
@@ -201,15 +160,11 @@ fn build_keeps_its_delay_during_outage_until_reload() {
     replica.leader.state = PgState::StartFailed;
     replica.observe();
     let build = ReplicaBuild::new("b", WipePermission::OwnLeftovers, vec![], Default::default());
-    replica.schedule.apply(&at("checking", build.clone()), &mut [Directive::Cancel], 0);
-    let (build, delay) = (at("backing_off", build), replica_build::Delay::RetryDelay.index());
-    let mut directives = [Directive::Wake { visit: build.visit(), delay, after: 50_000 }];
-    replica.schedule.apply(&build, &mut directives, 0);
-    assert_eq!(seconds(&directives[0]), 50);
-    for (reloads, expected) in [(0, None), (1, Some(0))] {
+    replica.enter(&at("checking", build.clone()));
+    let build = at("backing_off", build);
+    replica.enter(&build);
+    for (reloads, expected) in [(0, false), (1, true)] {
         (replica.cluster.lease, replica.reloads) = (None, reloads);
-        replica.observe();
-        let timer = replica.schedule.shortened_delay(&build, 9_000);
-        assert_eq!(timer.as_ref().map(seconds), expected);
+        assert_eq!(replica.is_told(&build, 9_000), expected);
     }
 }
