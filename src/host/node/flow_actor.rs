@@ -21,7 +21,7 @@ use crate::os::clock;
 use crate::os::rng::random_id;
 use crate::progress;
 use flow_log::{FlowLog, Transition};
-use ledger::{Ledger, exit_on_write_error, last_record};
+use ledger::{Ledger, TRANSITIONS_MAX, exit_on_write_error, last_record};
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::pooler::Drain;
 use surus_pure::config::{Config, Dynamic};
@@ -42,9 +42,6 @@ use surus_pure::operation::{FlowInput, Operation, Report, StopMode};
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 use surus_pure::view::{MachineView, Recorded, TransitionView};
-
-/// Transitions kept in memory for `GET /dump` and the web view.
-const TRANSITIONS_MAX: usize = 50;
 
 /// The complete situation, sent in every HA loop iteration whether or not it has changed.
 #[derive(Message, Clone)]

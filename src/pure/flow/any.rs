@@ -9,6 +9,7 @@ use super::bootstrap::{Bootstrap, Limits};
 use super::cluster_init::ClusterInit;
 use super::demote::Demote;
 use super::node::{Node, State};
+use super::planned_stop::PlannedStop;
 use super::promote::Promote;
 use super::rejoin::Rejoin;
 use super::replica_build::ReplicaBuild;
@@ -65,10 +66,16 @@ flows!(
     Rollout,
     Cutover,
     Standby,
+    PlannedStop,
 );
 
 /// The ID of the node flow, which is the parent of all other flows.
 pub const NODE: &str = Node::ID;
+
+/// Returns true if the flow has no operations and runs next to the stack of flows.
+pub fn runs_beside_stack(flow: &str) -> bool {
+    [Standby::ID, PlannedStop::ID].contains(&flow)
+}
 
 /// Returns the description of `name` in the flow's chart, or `None` if the chart has no such name.
 pub fn description(flow: &str, name: &str) -> Option<&'static str> {

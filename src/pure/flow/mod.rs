@@ -10,6 +10,7 @@ pub mod cluster_init;
 pub mod cutover;
 pub mod demote;
 pub mod node;
+pub mod planned_stop;
 pub mod promote;
 pub mod rejoin;
 pub mod replica_build;

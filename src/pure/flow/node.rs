@@ -3,6 +3,8 @@
 //! This is the only flow that receives the whole situation as its event, and it runs the other
 //! flows. It stores what its operations need (epoch, upstream, candidate), so that they resume
 //! after a daemon restart.
+use std::borrow::Cow;
+
 use serde::{Deserialize, Serialize};
 
 use crate::chart::Implementation;
@@ -13,7 +15,7 @@ use crate::cluster::sync::SyncStep;
 use crate::machine::any::Occurrence;
 use crate::machine::{Flow, FollowsSituation, Input};
 use crate::node::assess::Own;
-use crate::node::situation::Situation;
+use crate::node::situation::{LeaseStatus, Situation};
 use crate::operation::{
     Inspection, Operation, ReinitOptions, RejoinRules, Remote, Report, Source, VOTE_MS_MAX,
     WipePermission,
@@ -119,13 +121,6 @@ pub enum Event {
     ServiceLasted,
 }
 
-fn situation(input: &Input<Node>) -> Option<&Situation> {
-    match input {
-        Input::Event(Event::SituationChanged(situation)) => Some(situation),
-        _ => None,
-    }
-}
-
 impl Node {
     fn own(&self) -> Own<'_> {
         Own {
@@ -137,6 +132,18 @@ impl Node {
             stopped_here: self.stopped_here,
             is_exit_repeated: self.failures.is_exit_repeated(),
         }
+    }
+
+    /// Returns the situation in `input`. Its leader may be known only from an entry older than
+    /// `detached_at`. This node has since detached from that leader, but a restarted daemon may not
+    /// have applied that far yet. The flow then acts as if there were no leader.
+    fn situation<'a>(&self, input: &'a Input<Node>) -> Option<Cow<'a, Situation>> {
+        let Input::Event(Event::SituationChanged(s)) = input else { return None };
+        if matches!(s.lease, LeaseStatus::Theirs { .. }) && s.sync.version < self.detached_at {
+            let leaderless = Situation { lease: LeaseStatus::Nobody, upstream: None, ..*s.clone() };
+            return Some(Cow::Owned(leaderless));
+        }
+        Some(Cow::Borrowed(s))
     }
 
     fn is_standby(&self) -> bool {
@@ -179,15 +186,15 @@ impl Implementation<Names, Input<Node>> for Node {
                 true
             }
             (Guard::IsStandby, _) => self.is_standby(),
-            _ => situation(input).is_some_and(|s| evaluate_guard(self, guard, s)),
+            _ => self.situation(input).is_some_and(|s| evaluate_guard(self, guard, &s)),
         }
     }
 
     fn apply(&mut self, action: Action, input: &Input<Self>) {
         self.apply_input_action(action, input);
-        let Some(s) = situation(input) else { return };
-        self.take_situation(s);
-        self.apply_situation_action(action, s);
+        let Some(s) = self.situation(input) else { return };
+        self.take_situation(&s);
+        self.apply_situation_action(action, &s);
     }
 }
 
@@ -237,11 +244,7 @@ impl Flow for Node {
 impl FollowsSituation for Node {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
         Some(match what {
-            Occurrence::Situation(situation) => {
-                let mut situation = Box::new(situation.clone());
-                situation.forget_detached_leader(self.detached_at);
-                Event::SituationChanged(situation)
-            }
+            Occurrence::Situation(it) => Event::SituationChanged(Box::new(it.clone())),
             Occurrence::PostgresDied => Event::PostgresDied,
             Occurrence::DelayCutShort { is_urgent, .. } => Event::DelayCutShort { is_urgent },
             Occurrence::ServiceLasted => Event::ServiceLasted,

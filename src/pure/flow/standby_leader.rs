@@ -68,13 +68,14 @@ impl StandbyLeader {
     fn is_parent_due(&self, s: &Situation) -> bool {
         use Guard::{NoLongerLeads, PromotionIsDue, RemoteChanged, RemoteIsForeign};
         let guards = [NoLongerLeads, PromotionIsDue, RemoteChanged, RemoteIsForeign];
-        s.hand_over.is_some() || guards.into_iter().any(|guard| self.evaluate_guard(guard, s))
+        s.due_standby_hand_over().is_some()
+            || guards.into_iter().any(|guard| self.evaluate_guard(guard, s))
     }
 
     fn evaluate_guard(&self, guard: Guard, s: &Situation) -> bool {
         let same = s.standby.remote.as_ref() == Some(&self.remote);
         let has_relation = |relation| same && s.standby.relation == relation;
-        let candidate = s.hand_over.as_ref().map(|h| h.candidate.is_some());
+        let candidate = s.due_standby_hand_over().map(|h| h.candidate.is_some());
         match guard {
             Guard::NoLongerLeads => s.epoch() != Some(self.epoch) || s.standby.remote.is_none(),
             Guard::PromotionIsDue => s.standby.may_be_promoted,
@@ -121,7 +122,7 @@ impl Implementation<Names, Input<StandbyLeader>> for StandbyLeader {
                 self.config_version = s.cluster.config_version;
             }
             (Action::TakeCandidate, Input::Event(Event::SituationChanged(s))) => {
-                self.hand_over = s.hand_over.clone().map(|h| (h.request, h.candidate));
+                self.hand_over = s.due_standby_hand_over().map(|h| (h.request, h.candidate));
             }
             (Action::TakeRemote | Action::TakeTimeline | Action::TakeCandidate, _) => {}
         }

@@ -349,6 +349,15 @@ pub fn start<F: FollowsSituation>(
     start_at(knowledge, 1, journal)
 }
 
+/// Starts a machine that has no operations or delays, and writes its first record.
+pub(crate) fn start_typed<F: FollowsSituation>(
+    knowledge: F,
+    journal: &mut dyn AnyJournal,
+) -> io::Result<Machine<F>> {
+    let (machine, step) = Machine::start(knowledge);
+    step.persist(&mut Typed(journal)).map(|_| machine)
+}
+
 /// Like [`start`], but counts the visits from `visit`, so that the machine drops the results that
 /// its predecessor in the same driver has requested.
 pub(super) fn start_at<F: FollowsSituation>(

@@ -108,61 +108,6 @@ impl BypassTimer {
     }
 }
 
-/// These rules with their state in memory, for callers of earlier releases. The daemon keeps that
-/// state in the `standby` flow.
-#[doc(hidden)]
-#[derive(Debug, Default)]
-pub struct ArchiveBypass {
-    has_requested_restart: bool,
-    was_streaming: bool,
-    is_disabled: bool,
-    timer: BypassTimer,
-}
-
-impl ArchiveBypass {
-    pub fn record_streaming(&mut self, streams: bool) {
-        self.has_requested_restart &= !(streams && self.was_streaming);
-        self.was_streaming = streams;
-    }
-
-    pub fn request_restart(&mut self, standby: Standby) -> bool {
-        may_restart(standby) && !std::mem::replace(&mut self.has_requested_restart, true)
-    }
-
-    pub fn start_timeout_ms(
-        &self,
-        standby: Standby,
-        has_upstream: bool,
-        needs_former_archive: bool,
-    ) -> Option<Millis> {
-        let start = Start { has_upstream, needs_former_archive };
-        start_timeout_ms(standby, start, self.has_requested_restart)
-    }
-
-    pub fn disable_command(&mut self) {
-        (self.is_disabled, self.timer) = (true, BypassTimer::default());
-    }
-
-    pub fn record_exit(&mut self) {
-        self.is_disabled = false;
-    }
-
-    pub fn is_command_disabled(&self) -> bool {
-        self.is_disabled
-    }
-
-    pub fn reenable_if_due(
-        &mut self,
-        now: Millis,
-        phase: Phase,
-        streams: bool,
-        activity: Option<String>,
-    ) -> bool {
-        self.timer.has_expired(now, phase, streams, activity)
-            && std::mem::take(&mut self.is_disabled)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -171,11 +116,10 @@ mod tests {
     /// finishes.
     #[test]
     fn stall_timer_restarts_on_replay_progress() {
-        let mut bypass = ArchiveBypass::default();
-        bypass.disable_command();
+        let mut timer = BypassTimer::default();
         let mut is_due = |now: Millis, segment: u64| {
             let activity = Some(format!("recovering {segment}"));
-            bypass.reenable_if_due(now, Phase::Following, false, activity)
+            timer.has_expired(now, Phase::Following, false, activity)
         };
         for segment in 1..4 {
             let since = segment * 60_000;
@@ -185,27 +129,9 @@ mod tests {
     }
 
     #[test]
-    fn command_is_reenabled_once_when_following_standby_streams() {
-        let mut bypass = ArchiveBypass::default();
-        assert!(!bypass.reenable_if_due(0, Phase::Following, true, None), "it is not disabled");
-        bypass.disable_command();
-        assert!(!bypass.reenable_if_due(90_000, Phase::Restarting, true, None));
-        assert!(bypass.is_command_disabled());
-        assert!(bypass.reenable_if_due(90_500, Phase::Following, true, None));
-        assert!(!bypass.is_command_disabled());
-    }
-
-    #[test]
-    fn start_timeout_is_short_from_restart_request_until_standby_streams() {
-        let (tags, dynamic) = (&Tags::default(), &Dynamic::default());
-        let standby = Standby { tags, dynamic, phase: Phase::Following, version: Version(160_004) };
-        let mut bypass = ArchiveBypass::default();
-        assert!(bypass.request_restart(standby) && !bypass.request_restart(standby));
-        let timeouts = [true, false, true, true].map(|streams| {
-            bypass.record_streaming(streams);
-            bypass.start_timeout_ms(standby, true, false)
-        });
-        assert_eq!(timeouts, [5_000, 5_000, 5_000, 20_000].map(Some));
-        assert!(bypass.request_restart(standby));
+    fn bypass_ends_when_following_standby_streams() {
+        let mut timer = BypassTimer::default();
+        assert!(!timer.has_expired(90_000, Phase::Restarting, true, None));
+        assert!(timer.has_expired(90_500, Phase::Following, true, None));
     }
 }

@@ -147,8 +147,7 @@ impl Own<'_> {
     /// becoming its leader. A running cluster is migrated one daemon at a time, and its primary
     /// keeps running in the meantime.
     fn waits_to_be_adopted(&self, s: &Situation) -> bool {
-        let adopted =
-            s.cluster.system_identifier.is_some() || matches!(s.lease, LeaseStatus::Mine { .. });
+        let adopted = s.cluster.system_identifier.is_some() || s.can_use_lease();
         let unknown = self.inspection.unmanaged && !self.inspection.numbered;
         unknown && s.local.postmaster_alive && !adopted
     }
@@ -235,7 +234,7 @@ fn assess_paused(own: &Own, s: &Situation) -> Assessment {
     let found = assess_managed(own, s);
     // The leader's server would start as a standby, which is not promoted during a pause. The
     // restart request therefore waits for the lease.
-    let is_requested = s.requests.restart && !s.cluster.lease_is_awaited;
+    let is_requested = s.restart_is_due() && !s.cluster.lease_is_awaited;
     let restarts = s.policy.paused && is_requested && own.has_copy();
     if !s.local.postmaster_alive && restarts && !own.holds_foreign_data(s) {
         let as_leader = s.epoch().is_some() && s.standby.remote.is_none() && own.was_primary();
@@ -267,10 +266,10 @@ fn assess_managed(own: &Own, s: &Situation) -> Assessment {
         return Assessment::LeftOverGuard;
     }
     match s.lease {
+        _ if !s.can_use_lease() => assess_member(own, s),
         LeaseStatus::Mine { creates: true, .. } => Assessment::Creator,
-        LeaseStatus::Mine { .. } if s.standby.remote.is_some() => assess_standby_leader(own, s),
-        LeaseStatus::Mine { .. } => assess_leader(own, s),
-        LeaseStatus::Theirs { .. } | LeaseStatus::Nobody => assess_member(own, s),
+        _ if s.standby.remote.is_some() => assess_standby_leader(own, s),
+        _ => assess_leader(own, s),
     }
 }
 
@@ -280,7 +279,7 @@ fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
     let leads = matches!(s.lease, LeaseStatus::Mine { creates: false, .. });
     let foreign = own.holds_foreign_data(s);
     Some(match () {
-        () if s.requests.stop && own.is_foreign(s) => Assessment::UnmanagedAtStop,
+        () if s.stop_is_due() && own.is_foreign(s) => Assessment::UnmanagedAtStop,
         () if own.is_unmanaged(s) => Assessment::Unmanaged,
         () if own.created_here && !runs && foreign => Assessment::FailedBootstrap,
         () if runs && own.is_abandoned_attempt(s) && !leads => Assessment::RunningAttempt,

@@ -38,7 +38,7 @@ impl Cue {
     ) -> Cue {
         let lease = cluster.lease.as_ref();
         let epoch = lease.filter(|lease| lease.holder == own).map(|lease| lease.epoch);
-        let stop = situation.requests.stop;
+        let stop = situation.stop_is_due();
         let cue = Cue { applied: cluster.applied, stop, epoch, ..Cue::default() };
         let Some((record, name)) = cluster.cutover().zip(cluster.name_of(own)) else { return cue };
         let Some((part, version)) = record.part(cluster, name, epoch) else { return cue };

@@ -1,4 +1,4 @@
-//! Clears an operator's requests once the node flow has accepted them or they no longer apply.
+//! Clears the requests once the node flow has accepted them or they no longer apply.
 pub mod preparation;
 pub mod scheduled_restart;
 
@@ -14,7 +14,7 @@ pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: 
         return;
     }
     match to {
-        State::Restarting => requests.restart = false,
+        State::Restarting => (requests.restart, requests.repair_restart) = (false, false),
         State::Rebuilding
         | State::Promoting
         | State::Recovering
@@ -24,7 +24,9 @@ pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: 
         }
         _ => {}
     }
-    requests.restart &= !supersedes_restart(from, to);
+    if supersedes_restart(from, to) {
+        (requests.restart, requests.repair_restart) = (false, false);
+    }
     if !copies(to) {
         requests.cancel_build = false;
     }
@@ -67,6 +69,7 @@ mod tests {
     fn requests_are_cleared_when_accepted() {
         let all = OperatorRequests {
             restart: true,
+            repair_restart: true,
             reinitialize: true,
             cancel_build: true,
             ..OperatorRequests::default()
@@ -74,7 +77,7 @@ mod tests {
         let after = |from, to| {
             let mut requests = all.clone();
             clear_after_transition(&mut requests, from, to);
-            (requests.restart, requests.reinitialize, requests.cancel_build)
+            (requests.wants_restart(), requests.reinitialize, requests.cancel_build)
         };
         assert_eq!(after(State::Leading, State::Restarting), (false, true, false));
         assert_eq!(after(State::Following, State::Promoting), (false, false, false));

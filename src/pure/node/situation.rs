@@ -3,7 +3,7 @@
 //!
 //! [`Situation::compute`] assembles it from the replicated state, the live lease and the facts that
 //! the members have sent. It makes no decisions. The drivers obtain it from [`builder`], which
-//! withholds the parts that must wait.
+//! adds what a request or a step must wait for.
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
@@ -26,9 +26,6 @@ mod upstream;
 
 pub use compute::compute;
 
-/// The value of [`Situation::timeline_behind_since`] while a standby leader is under repair.
-pub(crate) const TIMELINE_IS_CHANGING: u32 = 0;
-
 /// A snapshot of everything that can cause a flow to make a transition.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -45,15 +42,16 @@ pub struct Situation {
     /// The servers from which a base backup can be taken, best first.
     pub clone_offers: Vec<Offer>,
     /// The timeline to which the leader has moved or was rewound while this replica is not
-    /// streaming. `None` if the replica is streaming or is on that timeline. The value is 0 while
-    /// a standby leader is being rewound or copied, so that its timeline is not known yet.
-    pub timeline_behind_since: Option<u32>,
+    /// streaming. `None` if the replica is streaming or is on that timeline.
+    pub timeline_behind_since: Option<LeaderTimeline>,
     /// The leader's timeline, if this replica has replayed WAL that is not in that timeline's
     /// history and therefore can never stream, or if its timeline may be another with that ID.
     pub timeline_diverged_from: Option<u32>,
-    /// A switchover that is due. Always `None` unless this node is the leader.
+    /// A switchover whose time has come. Always `None` unless this node is the leader.
     pub hand_over: Option<HandOver>,
     pub requests: OperatorRequests,
+    /// The progress of the `planned_stop` flow, for which some requests must wait.
+    pub preparation: Preparation,
     /// The next step for the synchronous set.
     pub sync: SyncStatus,
     /// The standby cluster status. It has default values in a primary cluster.
@@ -66,13 +64,44 @@ pub struct Situation {
     pub rollout: RolloutStatus,
 }
 
+/// The timeline of a leader from which this replica does not stream. It is stored as a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "u32", into = "u32")]
+pub enum LeaderTimeline {
+    Known(u32),
+    /// The standby leader is being rewound or copied.
+    UnderRepair,
+}
+
+impl LeaderTimeline {
+    pub(crate) fn known(self) -> Option<u32> {
+        match self {
+            LeaderTimeline::Known(timeline) => Some(timeline),
+            LeaderTimeline::UnderRepair => None,
+        }
+    }
+}
+
+/// What a planned stop or a leader change is waiting for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Preparation {
+    /// Every request may be carried out.
+    #[default]
+    Done,
+    /// The clients of slots cannot continue from the successor yet.
+    AwaitingClients,
+    /// A checkpoint is being written, which shortens the shutdown.
+    Checkpointing,
+    /// The switchover would cut off a client of a slot, or its shutdown would hang.
+    SwitchoverRefused,
+}
+
 /// This node's part in a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RolloutStatus {
     /// What the rolling restart must do next. `None` unless this node holds the lease.
     pub cue: Option<Box<Cue>>,
     /// The version of the record that requires this node to restart now, if it does.
-    /// [`OperatorRequests::restart`] is then set.
     pub own_turn: Option<u64>,
 }
 
@@ -100,6 +129,9 @@ pub struct KnownCluster {
     /// Whether clients may be waiting for this node, because the cluster lacks a primary or commits
     /// need this standby (P10).
     pub awaits_member: bool,
+    /// Whether the cluster cannot start from this node's existing data yet. The arbiter may have
+    /// granted the lease for its creation on earlier facts.
+    pub adoption_is_blocked: bool,
 }
 
 /// The state of this node's PostgreSQL server and its guard.
@@ -142,6 +174,9 @@ impl LocalServer {
 pub struct SyncStatus {
     /// The next step, or `None` if no change is needed.
     pub step: Option<SyncStep>,
+    /// Whether the step must wait for newer facts, for the adoption of the standbys, or for the
+    /// delay after its failure.
+    pub is_postponed: bool,
     /// The version of the synchronous set for which the step was computed.
     pub version: u64,
     /// The current set. If an earlier proposal may still be in flight, it must be republished
@@ -242,10 +277,17 @@ pub struct HandOver {
     pub candidate: Option<String>,
 }
 
-/// The operator's requests for this node, kept until the node flow accepts them.
+/// The requests for this node, kept until the node flow accepts them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperatorRequests {
+    /// Whether the operator has requested a restart of PostgreSQL.
     pub restart: bool,
+    /// Whether the `standby` flow needs a restart for a repair.
+    #[serde(default)]
+    pub repair_restart: bool,
+    /// Whether it is this node's turn in a rolling restart, and its preflight check has passed.
+    #[serde(default)]
+    pub rolling_restart: bool,
     /// Whether a reinitialization of the data is requested.
     pub reinitialize: bool,
     /// The options of the reinitialization. They have default values unless `reinitialize` is set.
@@ -256,6 +298,13 @@ pub struct OperatorRequests {
     pub cancel_build: bool,
     /// Whether a shutdown of the daemon is requested.
     pub stop: bool,
+}
+
+impl OperatorRequests {
+    /// Returns true if a restart is requested for any reason.
+    pub fn wants_restart(&self) -> bool {
+        self.restart || self.repair_restart || self.rolling_restart
+    }
 }
 
 /// The raw inputs from which the situation is computed. None of them is derived from the situation.
@@ -330,12 +379,41 @@ impl Situation {
         }
     }
 
-    /// Clears a leader that is known only from an entry older than `detached_at`. This node has
-    /// since detached from that leader, but a restarted daemon may not have applied that far yet.
-    pub fn forget_detached_leader(&mut self, detached_at: u64) {
-        let leads = matches!(self.lease, LeaseStatus::Theirs { .. });
-        if leads && self.sync.version < detached_at {
-            (self.lease, self.upstream) = (LeaseStatus::Nobody, None);
+    /// Returns true unless a planned stop is still being prepared.
+    pub(crate) fn is_prepared(&self) -> bool {
+        !matches!(self.preparation, Preparation::AwaitingClients | Preparation::Checkpointing)
+    }
+
+    pub(crate) fn stop_is_due(&self) -> bool {
+        self.requests.stop && self.is_prepared()
+    }
+
+    pub(crate) fn restart_is_due(&self) -> bool {
+        self.requests.wants_restart() && self.is_prepared()
+    }
+
+    /// Returns the switchover on which a primary must act now. It has no candidate if the leader
+    /// must reject it.
+    pub(crate) fn due_hand_over(&self) -> Option<HandOver> {
+        self.hand_over_if(self.is_prepared())
+    }
+
+    /// Returns the same for a standby leader, whose switchover needs no checkpoint.
+    pub(crate) fn due_standby_hand_over(&self) -> Option<HandOver> {
+        self.hand_over_if(self.preparation != Preparation::AwaitingClients)
+    }
+
+    fn hand_over_if(&self, is_prepared: bool) -> Option<HandOver> {
+        let mut due = self.hand_over.clone().filter(|it| is_prepared || it.candidate.is_none())?;
+        due.candidate.take_if(|_| self.preparation == Preparation::SwitchoverRefused);
+        Some(due)
+    }
+
+    /// Returns true if this node holds a lease that it can use.
+    pub(crate) fn can_use_lease(&self) -> bool {
+        match self.lease {
+            LeaseStatus::Mine { creates, .. } => !(creates && self.cluster.adoption_is_blocked),
+            LeaseStatus::Nobody | LeaseStatus::Theirs { .. } => false,
         }
     }
 }

@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use crate::cluster::Millis;
 use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::state::CopyId;
 use crate::postgres::wal::local::LocalWal;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::{LastRun, Lineage, Switch, divergence};
@@ -64,24 +63,14 @@ pub fn suspect_position(sql: &SqlFacts, phase: Phase, is_paused: bool) -> Option
 #[derive(Debug, Default)]
 pub struct ForkWatch {
     waiting: Option<(Fork, Millis)>,
-    repaired: Option<(Fork, CopyId)>,
 }
 
 impl ForkWatch {
     /// Records the fork at which replay waits now, and returns it if the repair is due.
-    ///
-    /// Each fork is repaired once per `copy` of the data, so that a stall with another cause does
-    /// not lead to repeated restarts. A copy restored from an older backup can need it again.
-    pub fn observe(&mut self, now: Millis, fork: Option<Fork>, copy: CopyId) -> Option<Fork> {
-        let fork = fork.filter(|fork| self.repaired != Some((*fork, copy)));
+    pub fn observe(&mut self, now: Millis, fork: Option<Fork>) -> Option<Fork> {
         let known = self.waiting.filter(|(known, _)| Some(*known) == fork);
         self.waiting = known.or(fork.map(|fork| (fork, now)));
         self.waiting.filter(|(_, since)| now >= since + REPAIR_AFTER_MS).map(|(fork, _)| fork)
-    }
-
-    /// Records that the restart for `fork` was requested.
-    pub fn record_repair(&mut self, fork: Fork, copy: CopyId) {
-        self.repaired = Some((fork, copy));
     }
 }
 
@@ -125,17 +114,12 @@ mod tests {
     }
 
     #[test]
-    fn repair_is_due_once_per_copy_after_uninterrupted_wait() {
+    fn repair_is_due_after_uninterrupted_wait() {
         let fork = Fork { switch: switch(1, 100), next: 2 };
         let mut watch = ForkWatch::default();
         for (now, found) in [(0, Some(fork)), (9_000, None), (10_000, Some(fork))] {
-            assert_eq!(watch.observe(now, found, 7), None);
+            assert_eq!(watch.observe(now, found), None);
         }
-        assert_eq!(watch.observe(20_000, Some(fork), 7), Some(fork));
-        watch.record_repair(fork, 7);
-        for (now, copy) in [(30_000, 7), (90_000, 7), (91_000, 8)] {
-            assert_eq!(watch.observe(now, Some(fork), copy), None);
-        }
-        assert_eq!(watch.observe(101_000, Some(fork), 8), Some(fork), "a new copy");
+        assert_eq!(watch.observe(20_000, Some(fork)), Some(fork));
     }
 }

@@ -8,8 +8,10 @@ use super::charts::{is_final, runs_child};
 use crate::cluster::Millis;
 use crate::doctor::Finding;
 use crate::flow::any::NODE;
+use crate::flow::any::runs_beside_stack;
 use crate::flow::cutover::Cutover;
-use crate::flow::standby::Standby;
+use crate::flow::node;
+use crate::flow::planned_stop::PlannedStop;
 use crate::machine::Flow as _;
 use crate::patroni::snapshot::Snapshot;
 use crate::view::{MachineView, TransitionView};
@@ -101,7 +103,7 @@ impl NodeReport {
             self.machines.iter().filter(|it| !it.ended).filter(runs).collect();
         machines.sort_by_key(|it| {
             let is_parent = runs_child(&it.flow, &it.state) == Some(true);
-            (!is_root(&it.flow), it.flow == Standby::ID, !is_parent)
+            (!is_root(&it.flow), runs_beside_stack(&it.flow), !is_parent)
         });
         machines.into_iter().map(|machine| self.flow(machine)).collect()
     }
@@ -234,15 +236,21 @@ pub(super) fn history(reports: &BTreeMap<String, Reported>) -> Vec<Step> {
 /// Applies a transition to a member's flows. The journal does not record that a flow was canceled,
 /// but a flow ends when its parent changes state.
 fn apply(flows: &mut Vec<Position>, flow: &str, transition: &Transition) {
-    // The `standby` flow runs next to the stack, and is listed last.
-    let mut standby = flows.pop_if(|last| last.flow == Standby::ID);
-    if flow == Standby::ID {
-        standby.get_or_insert_with(|| Position::new(flow)).follow(transition);
+    // The flows that run next to the stack are listed last.
+    let mut beside = flows.split_off(flows.partition_point(|it| !runs_beside_stack(&it.flow)));
+    if runs_beside_stack(flow) {
+        if beside.iter().all(|it| it.flow != flow) {
+            beside.push(Position::new(flow));
+        }
+        beside.iter_mut().filter(|it| it.flow == flow).for_each(|it| it.follow(transition));
     } else {
         apply_to_stack(flows, flow, transition);
-        standby.take_if(|it| is_final(&it.flow, &it.state) == Some(true));
+        // A planned stop does not outlive its daemon, whose successor begins with an inspection.
+        let is_inspecting = flow == NODE && transition.to == node::State::Inspecting.name();
+        beside.retain(|it| !(is_inspecting && it.flow == PlannedStop::ID));
+        beside.retain(|it| is_final(&it.flow, &it.state) != Some(true));
     }
-    flows.extend(standby);
+    flows.extend(beside);
 }
 
 fn apply_to_stack(stack: &mut Vec<Position>, flow: &str, transition: &Transition) {

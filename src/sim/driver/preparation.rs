@@ -11,12 +11,12 @@ use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::progress::{Measure, Progress, Step};
 use surus_pure::cluster::slots::watch::Observation;
 use surus_pure::consensus::Consensus;
-use surus_pure::node::requests::preparation::Outcome;
+use surus_pure::flow::planned_stop::Outcome;
 
 /// The serial number in the events of the checkpoint. No flow has this number.
 pub(crate) const SERIAL: u64 = 0;
-/// The delay before the checkpoint begins. Some released scenarios time a fault within a switchover,
-/// and depend on this value.
+/// The delay before the checkpoint begins. Some scenario files time a fault within a switchover, and
+/// depend on this value.
 const START_MS: u64 = 10;
 /// The size of a simulated WAL segment, which contains about 40 records.
 const SEGMENT_BYTES: u64 = 4096;

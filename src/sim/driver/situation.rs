@@ -4,21 +4,22 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::preparation;
+use super::side_flows::Pending;
 use super::situation_inputs::{Basis, KnownFacts};
 use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
-use surus_pure::cluster::facts::{Facts, Phase};
+use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::stop::is_in_service;
 use surus_pure::cluster::sync::removal::Inquiry;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::consensus::Consensus;
 use surus_pure::consensus::io::Input;
+use surus_pure::node::requests::preparation::Member;
 use surus_pure::node::situation::builder::{Built, Inputs, StopInputs};
 use surus_pure::node::situation::{Situation, Sources, compute};
-use surus_pure::node::status;
 use surus_pure::operation::Method;
 use surus_pure::view::ReceivedFacts;
 
@@ -71,7 +72,7 @@ pub(super) fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic 
     if core.cluster().config.is_some() { core.dynamic() } else { &ctx.first_config }
 }
 
-/// Returns this node's situation for the current inputs `basis`, with no part withheld. It serves
+/// Returns this node's situation for the current inputs `basis`, without the memory of the builder. It serves
 /// only to check that [`Basis`] contains all inputs.
 pub(super) fn unrestricted(
     host: &Host,
@@ -85,7 +86,7 @@ pub(super) fn unrestricted(
 }
 
 /// Builds this node's situation for the current inputs `basis`, and starts the work that it waits
-/// for. Returns `None` if no daemon is running.
+/// for. Returns `None` if no daemon is running, or if it could not write its journal.
 pub(super) fn build(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Built> {
     let built = run_builder(host, ctx, basis)?;
     for inquiry in &built.inquiries {
@@ -102,30 +103,31 @@ pub(super) fn build(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option
     build(host, ctx, basis)
 }
 
-fn run_builder(host: &mut Host, ctx: &Context, basis: &Basis) -> Option<Built> {
+fn run_builder(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Built> {
     let (readings, heard) = (Readings::of(host, ctx), heard(basis));
     let (is_suspended, polls) = (host.guard_has_suspended(ctx), host.polls.sequence);
-    let daemon = host.daemon.as_mut()?;
+    let mut pending = Pending::new(host);
+    let daemon = host.daemon.as_mut().filter(|daemon| daemon.journal_error.is_none())?;
     let is_node_flow = daemon.flows.first().is_some_and(|it| it.frame.cutover().is_none());
     let state = daemon.state();
     let reports = Vec::from_iter(daemon.core.reports(readings.now).all());
     let inputs = Inputs {
         sources: sources(&daemon.core, &readings, ctx, basis, &heard),
         is_suspended,
-        is_bootstrapping: state.map(status::phase) == Some(Phase::Initialising),
         // Simulated data has no configuration files, so nothing can prevent its adoption.
         has_adoption_obstacle: false,
         delayed_sync_step: daemon.retries.sync.delayed_step(readings.now),
         polls,
-        stop: Some(StopInputs {
-            preparation: &mut daemon.preparation,
-            state: if is_node_flow { state } else { None },
-            observation: preparation::observation(&daemon.core, &reports, readings.now),
-            is_hurried: false,
-            is_in_service: daemon.published.as_ref().is_some_and(|own| is_in_service(own)),
-        }),
     };
-    Some(daemon.situations.build(inputs))
+    let member = Member {
+        state: if is_node_flow { state } else { None },
+        observation: preparation::observation(&daemon.core, &reports, readings.now),
+        is_hurried: false,
+        is_in_service: daemon.published.as_ref().is_some_and(|own| is_in_service(own)),
+    };
+    let stop = StopInputs { preparation: &mut daemon.preparation, member, journal: &mut pending };
+    let built = daemon.situations.build_with_stop(inputs, stop);
+    pending.write(built, host, ctx)
 }
 
 /// The sources that change too often to be part of a [`Basis`].

@@ -9,8 +9,8 @@ use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
 use crate::driver::archive::history_files;
 use crate::driver::{
-    consensus, monitor, peer_monitor, pooler, remote_monitor, slot_maintenance, stale_connection,
-    standby_maintenance, startup, supervision, wal_sources,
+    consensus, monitor, peer_monitor, pooler, remote_monitor, side_flows, slot_maintenance,
+    stale_connection, standby_maintenance, startup, wal_sources,
 };
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
@@ -47,7 +47,7 @@ impl World {
         match event {
             Event::Daemon { node, what, .. } => {
                 let is_idle = handle_daemon_event(self, node, what);
-                let is_fenced = supervision::finish_event(self, node);
+                let is_fenced = side_flows::finish_event(self, node);
                 return is_idle && !is_fenced;
             }
             Event::Host { node, what } => handle_host_event(self, node, what),

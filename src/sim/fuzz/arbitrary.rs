@@ -30,11 +30,13 @@ macro_rules! any_variant {
 }
 
 mod cues;
+mod planned_stop;
 mod situation;
 mod standby;
 mod start;
 
 pub(super) use cues::cutover_event;
+pub(super) use planned_stop::{stop_event, stop_request};
 pub use situation::situation;
 pub(super) use standby::standby_event;
 pub(super) use start::{flow_input, local};

@@ -12,6 +12,7 @@ use super::bytes::Bytes;
 use surus_pure::chart::{Name, Names};
 use surus_pure::flow::any::{self, StartedMachine};
 use surus_pure::flow::cutover::Cutover;
+use surus_pure::flow::planned_stop::PlannedStop;
 use surus_pure::flow::rollout::Rollout;
 use surus_pure::flow::standby::Standby;
 use surus_pure::machine::any::{AnyJournal, JournalEntry, Occurrence};
@@ -54,6 +55,10 @@ pub fn start(b: &mut Bytes) -> (StartedMachine, JournalEntry) {
     let choice = b.byte();
     let started = match choice % 8 {
         _ if choice >= 240 => machine::any::start(Standby::default(), &mut journal),
+        _ if choice >= 232 => {
+            let known = PlannedStop { request: arbitrary::stop_request(b), outcome: None };
+            machine::any::start(known, &mut journal)
+        }
         0 => any::start_node(&mut journal),
         1 => machine::any::start(Cutover::default(), &mut journal),
         2 => machine::any::start(Rollout::default(), &mut journal),
@@ -98,6 +103,9 @@ fn event<F: FollowsSituation>(knowledge: &F, b: &mut Bytes) -> Option<F::Event> 
     // Only these flows have events that do not come from an occurrence.
     if F::ID == Standby::ID {
         return (&arbitrary::standby_event(b) as &dyn Any).downcast_ref().cloned();
+    }
+    if F::ID == PlannedStop::ID {
+        return (&arbitrary::stop_event(b) as &dyn Any).downcast_ref().cloned();
     }
     if F::ID == Cutover::ID {
         return (&arbitrary::cutover_event(b) as &dyn Any).downcast_ref().cloned();

@@ -147,9 +147,9 @@ pub struct Daemon {
     pub unclaimed: BTreeMap<String, Millis>,
     /// The `standby` flow.
     pub(crate) standby: Supervisor,
-    /// The source and target states of that flow's transitions during the current event.
-    pub(crate) standby_transitions: Vec<(String, String)>,
-    /// The error of that flow's write to the journal. The daemon exits after the current event.
+    /// The flow, source and target of each transition next to the stack during the current event.
+    pub(crate) side_transitions: Vec<(&'static str, String, String)>,
+    /// The error of such a flow's write to the journal. The daemon exits after the current event.
     pub(crate) journal_error: Option<std::io::Error>,
     pub(crate) peer: PeerState,
     pub(crate) preparation: StopPreparation,
@@ -225,7 +225,7 @@ impl Daemon {
             orphans: Orphans::default(),
             unclaimed: BTreeMap::new(),
             standby: Supervisor::default(),
-            standby_transitions: Vec::new(),
+            side_transitions: Vec::new(),
             journal_error: None,
             peer: PeerState::default(),
             preparation: StopPreparation::default(),

@@ -1,13 +1,17 @@
-//! Journal access for the flow actors. The daemon exits if a flow cannot read or write its records.
+//! Journal access for the flows. The daemon exits if a flow cannot read or write its records.
 use std::io;
 
 use serde_json::Value;
 
 use crate::fatal::notify_and_fence;
 use crate::node::NodeContext;
+use crate::node::state::local::LocalState;
 use crate::os::clock;
-use surus_pure::machine::any::{AnyJournal, JournalEntry};
-use surus_pure::view::Recorded;
+use surus_pure::machine::any::{AnyJournal, AnyMachine, JournalEntry};
+use surus_pure::view::{MachineView, Recorded, TransitionView};
+
+/// Transitions kept in memory for `GET /dump` and the web view.
+pub(super) const TRANSITIONS_MAX: usize = 50;
 
 /// The journal of all flows, and the entries written for the current input.
 pub(in crate::node) struct Ledger<'a> {
@@ -25,6 +29,38 @@ impl AnyJournal for Ledger<'_> {
         self.written.push((entry, recorded));
         Ok(())
     }
+}
+
+/// Publishes the state of a flow that has no actor, with the records that it has just `written`.
+pub(in crate::node) fn publish_side_flow(
+    context: &NodeContext,
+    machine: impl FnOnce(&LocalState) -> Option<&dyn AnyMachine>,
+    written: Vec<(JournalEntry, Recorded)>,
+) {
+    let current = machine(&context.seen.borrow()).map(|machine| MachineView {
+        flow: machine.flow().into(),
+        state: machine.state().into(),
+        since: clock::now(),
+        since_wall: clock::wall(),
+        waiting_for: machine.waiting_for(),
+        knowledge: machine.knowledge(),
+        ..MachineView::default()
+    });
+    let Some(mut view) = current else { return };
+    if let Some((_, published)) = context.machines.borrow().get(&view.flow) {
+        view.transitions.clone_from(&published.transitions);
+    }
+    for (JournalEntry { flow, seq, from, to, cause, .. }, record) in written {
+        let from = from.unwrap_or_default();
+        if from != to {
+            tracing::debug!(flow, seq, from, to, because = cause, "moved");
+        }
+        let (at, at_wall) = (clock::now(), clock::wall());
+        view.transitions.push(TransitionView { seq, at, at_wall, from, to, cause, record });
+    }
+    view.transitions.drain(..view.transitions.len().saturating_sub(TRANSITIONS_MAX));
+    context.publish_machine((0, view));
+    context.wake.poll.notify_one();
 }
 
 /// Returns the last record of `flow`, or `None` if it has none. The daemon exits if the journal

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use crate::node::NodeContext;
+use crate::node::flow_actor::ledger::{Ledger, exit_on_write_error, publish_side_flow};
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
@@ -13,6 +14,7 @@ use surus_pure::cluster::stop::is_in_service;
 use surus_pure::cluster::sync::removal::Inquiry;
 use surus_pure::config::{Dynamic, PostgresSettings, ReplicaMethod};
 use surus_pure::consensus::io::Input;
+use surus_pure::node::requests::preparation::Member;
 use surus_pure::node::situation::builder::{Built, Inputs, StopInputs};
 use surus_pure::node::situation::{Situation, Sources};
 use surus_pure::operation::{BUILT_IN_DELTA, Method};
@@ -41,43 +43,46 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
         view.facts.iter().map(|(id, reported)| (*id, &*reported.facts)).collect();
     heard.insert(context.id, &own);
     let reports = Vec::from_iter(context.reports(&view).all());
-    let is_bootstrapping = context.is_bootstrapping();
     let is_node_flow = context.flows.borrow().cutover().is_none();
     let now = clock::now();
     // The order of the reads matters: the clock, the suspension, and then the guard's deadline.
     let is_suspended = context.guarding.has_suspended();
     let sources = sources(context, &view, &dynamic, &settings, &heard, now);
 
+    let mut ledger = Ledger { context, written: Vec::new() };
     let built = {
         let seen = &mut *context.seen.borrow_mut();
-        let segment_bytes = seen.server.segment_bytes.as_ref().map(|(_, bytes)| *bytes);
-        let stop = match stops {
-            Stops::Unprepared => None,
-            Stops::Prepared => Some(StopInputs {
-                preparation: &mut seen.preparation,
-                state: if is_node_flow { seen.node_state } else { None },
-                observation: Observation {
-                    own: context.id,
-                    cluster: &view.cluster,
-                    dynamic: &dynamic,
-                    reports: &reports,
-                    segment_bytes: segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES),
-                    now,
-                },
-                is_hurried: seen.stop_signals.is_repeated,
-                is_in_service: is_in_service(&own),
-            }),
-        };
-        seen.situations.build(Inputs {
+        let inputs = Inputs {
             sources,
             is_suspended,
-            is_bootstrapping,
             has_adoption_obstacle: seen.adoption.obstacle().is_some(),
             delayed_sync_step: context.flows.borrow().retries.sync.delayed_step(now),
             polls: seen.server.looks,
-            stop,
-        })
+        };
+        let segment_bytes = seen.server.segment_bytes.as_ref().map(|(_, bytes)| *bytes);
+        let member = Member {
+            state: if is_node_flow { seen.node_state } else { None },
+            observation: Observation {
+                own: context.id,
+                cluster: &view.cluster,
+                dynamic: &dynamic,
+                reports: &reports,
+                segment_bytes: segment_bytes.unwrap_or(DEFAULT_SEGMENT_BYTES),
+                now,
+            },
+            is_hurried: seen.stop_signals.is_repeated,
+            is_in_service: is_in_service(&own),
+        };
+        let stop = StopInputs { preparation: &mut seen.preparation, member, journal: &mut ledger };
+        match stops {
+            Stops::Prepared => seen.situations.build_with_stop(inputs, stop),
+            Stops::Unprepared => Ok(seen.situations.build(inputs)),
+        }
     };
+    let built = built.unwrap_or_else(|error| exit_on_write_error(&error));
+    if !ledger.written.is_empty() {
+        publish_side_flow(context, |seen| seen.preparation.machine(), ledger.written);
+    }
     for inquiry in &built.inquiries {
         match *inquiry {
             Inquiry::Poll => context.wake.poll.notify_one(),

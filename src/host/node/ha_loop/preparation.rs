@@ -9,8 +9,7 @@ use crate::os::clock;
 use crate::progress::RunningStep;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::progress::Step;
-use surus_pure::node::requests::preparation::Outcome;
-use surus_pure::node::requests::preparation::clients::Verdict;
+use surus_pure::flow::planned_stop::{ClientDecision, Outcome};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -18,13 +17,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub(super) struct Status {
     phase: Option<Phase>,
-    verdict: Option<Verdict>,
+    decision: Option<ClientDecision>,
 }
 
 impl Status {
     pub(super) fn of(context: &NodeContext) -> Status {
         let preparation = &context.seen.borrow().preparation;
-        Status { phase: preparation.phase(), verdict: preparation.clients.verdict() }
+        Status { phase: preparation.phase(), decision: preparation.clients.decision() }
     }
 }
 
@@ -40,12 +39,12 @@ pub(super) fn attend(context: &Rc<NodeContext>, before: Status, checkpoint: Opti
     {
         let seen = &mut *context.seen.borrow_mut();
         let notice = &mut seen.remarks.abandoned_switchover;
-        if let Some(verdict) = current.verdict
-            && current.verdict != before.verdict
+        if let Some(decision) = current.decision
+            && current.decision != before.decision
         {
             let reason = seen.preparation.clients.reason();
-            log_verdict(verdict, &reason);
-            *notice = (verdict == Verdict::Cancel).then_some((reason, clock::now()));
+            log_decision(decision, &reason);
+            *notice = (decision == ClientDecision::Cancel).then_some((reason, clock::now()));
         }
         if is_withdrawn {
             *notice = Some((String::from("its request was deleted or replaced"), clock::now()));
@@ -57,11 +56,11 @@ pub(super) fn attend(context: &Rc<NodeContext>, before: Status, checkpoint: Opti
     }
 }
 
-fn log_verdict(verdict: Verdict, reason: &str) {
-    match verdict {
-        Verdict::Wait => tracing::info!("{reason}"),
-        Verdict::Proceed => tracing::warn!("{reason}"),
-        Verdict::Cancel => tracing::warn!("switchover cancelled: {reason}"),
+fn log_decision(decision: ClientDecision, reason: &str) {
+    match decision {
+        ClientDecision::Wait => tracing::info!("{reason}"),
+        ClientDecision::Proceed => tracing::warn!("{reason}"),
+        ClientDecision::Cancel => tracing::warn!("switchover cancelled: {reason}"),
     }
 }
 

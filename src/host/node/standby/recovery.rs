@@ -159,8 +159,8 @@ mod tests {
         while watch.fetch.is_none() {
             watch.check_restore_command(context, &server).await.expect("the process is inspected");
         }
-        assert!(!context.asked.requests.borrow().restart);
+        assert!(!context.asked.requests.borrow().repair_restart);
         restore_command::restart_if_hung(context, &server, 60_000).await.expect("it is decided");
-        assert!(context.asked.requests.borrow().restart);
+        assert!(context.asked.requests.borrow().repair_restart);
     }
 }

@@ -1,17 +1,15 @@
 //! Passes a symptom of this standby to the `standby` flow, and carries out the restarts and changes
 //! of configuration that it orders.
-use crate::node::flow_actor::ledger::{Ledger, exit_on_write_error, last_record};
+use crate::node::flow_actor::ledger::{
+    Ledger, exit_on_write_error, last_record, publish_side_flow,
+};
 use crate::node::{NodeContext, config_files};
-use crate::os::clock;
 use surus_pure::flow::standby::Standby;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::JournalEntry;
 use surus_pure::node::repair::{Order, Repair, Symptom};
 use surus_pure::node::standby::supervisor::Supervisor;
-use surus_pure::view::{MachineView, Recorded, TransitionView};
-
-/// Transitions kept in memory for `GET /dump` and the web view.
-const TRANSITIONS_MAX: usize = 50;
+use surus_pure::view::Recorded;
 
 /// Continues the flow of an earlier daemon.
 pub(super) fn resume(context: &NodeContext) {
@@ -39,7 +37,7 @@ pub(crate) fn report(context: &NodeContext, symptom: Symptom) -> Option<Repair> 
         log(context, order, symptom);
         match order.repair {
             Repair::Restart => {
-                context.asked.requests.borrow_mut().restart = true;
+                context.asked.requests.borrow_mut().repair_restart = true;
                 context.wake.cycle.notify_one();
             }
             Repair::Reconfigure => config_files::request_rewrite(context),
@@ -62,33 +60,8 @@ fn log(context: &NodeContext, Order { repair, reason }: &Order, symptom: Symptom
     }
 }
 
-/// Publishes the flow's state, with the records that it has just `written`.
 fn publish(context: &NodeContext, written: Vec<(JournalEntry, Recorded)>) {
-    let published = context.machines.borrow().get(Standby::ID).map(|(_, view)| view.clone());
-    let mut view = published.unwrap_or_default();
-    for (JournalEntry { flow, seq, from, to, cause, .. }, record) in written {
-        let from = from.unwrap_or_default();
-        if from != to {
-            tracing::debug!(flow, seq, from, to, because = cause, "moved");
-        }
-        let (at, at_wall) = (clock::now(), clock::wall());
-        view.transitions.push(TransitionView { seq, at, at_wall, from, to, cause, record });
-    }
-    view.transitions.drain(..view.transitions.len().saturating_sub(TRANSITIONS_MAX));
-    let current = context.seen.borrow().standby.machine().map(|machine| MachineView {
-        flow: Standby::ID.into(),
-        state: machine.state().into(),
-        since: clock::now(),
-        since_wall: clock::wall(),
-        waiting_for: machine.waiting_for(),
-        until: None,
-        knowledge: machine.knowledge(),
-        transitions: view.transitions,
-    });
-    if let Some(current) = current {
-        context.publish_machine((0, current));
-        context.wake.poll.notify_one();
-    }
+    publish_side_flow(context, |seen| seen.standby.machine(), written);
 }
 
 #[cfg(test)]
@@ -111,7 +84,7 @@ mod tests {
 
     fn restarts(node: &FakeNode, symptom: Symptom) -> bool {
         report(&node.context, symptom);
-        std::mem::take(&mut node.context.asked.requests.borrow_mut().restart)
+        std::mem::take(&mut node.context.asked.requests.borrow_mut().repair_restart)
     }
 
     #[actix::test]

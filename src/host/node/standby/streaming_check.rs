@@ -224,7 +224,7 @@ mod tests {
         answer(160_004, None);
         let bypasses = || {
             repair::report(&node.context, Symptom::HungRestoreCommand);
-            std::mem::take(&mut node.context.asked.requests.borrow_mut().restart)
+            std::mem::take(&mut node.context.asked.requests.borrow_mut().repair_restart)
         };
         assert!(!bypasses(), "another flow is running");
         node.context.seen.borrow_mut().node_state = Some(State::Following);
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(node.context.seen.borrow().server.failures.streaming, None);
         assert!(result.is_err_and(|problem| problem.says("restore_command has been running")));
         assert!(
-            node.context.asked.requests.borrow().restart,
+            node.context.asked.requests.borrow().repair_restart,
             "the replica restarts without its archive"
         );
         let streams = Some(String::from("streaming"));

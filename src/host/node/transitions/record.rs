@@ -13,13 +13,13 @@ use surus_pure::config::{Config, CreateMethod};
 use surus_pure::flow::cluster_init::{self, ClusterInit};
 use surus_pure::flow::cutover::{self, Cutover};
 use surus_pure::flow::node::{Node, State};
+use surus_pure::flow::planned_stop::{ClientDecision, Outcome};
 use surus_pure::flow::rejoin::{self, Rejoin};
 use surus_pure::flow::replica_build::{self, ReplicaBuild};
 use surus_pure::flow::standby_leader::{self, StandbyLeader};
 use surus_pure::flow::switchover::{self, Switchover};
 use surus_pure::machine::Flow;
-use surus_pure::node::requests::preparation::clients::Verdict;
-use surus_pure::node::requests::preparation::{Outcome, StopPreparation};
+use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::status;
 use surus_pure::postgres::state::PgState;
 
@@ -161,7 +161,7 @@ fn report_dropped_switchover(
     preparation: &StopPreparation,
     notices: &mut Notices,
 ) {
-    if preparation.clients.verdict() == Some(Verdict::Cancel) {
+    if preparation.clients.decision() == Some(ClientDecision::Cancel) {
         notices.abandoned_switchover = Some((preparation.clients.reason(), clock::now()));
         return;
     }

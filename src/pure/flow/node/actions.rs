@@ -89,13 +89,14 @@ impl Node {
             Action::TakeUpstream => self.upstream = s.upstream.clone(),
             Action::TakeEndedLease => (self.ended_at, self.upstream) = (s.sync.ended_at, None),
             Action::NoteTimelineBehind => {
-                self.timeline_behind_since =
-                    s.timeline_behind_since.unwrap_or(self.timeline_behind_since);
+                self.timeline_behind_since = s
+                    .timeline_behind_since
+                    .map_or(self.timeline_behind_since, |it| it.known().unwrap_or(0));
                 self.timeline_diverged_from =
                     s.timeline_diverged_from.unwrap_or(self.timeline_diverged_from);
             }
             Action::TakeCandidate => {
-                self.hand_over = s.hand_over.clone().map(|h| (h.request, h.candidate));
+                self.hand_over = s.due_hand_over().map(|h| (h.request, h.candidate));
             }
             Action::TakeSyncStep => self.take_sync_step(s),
         }

@@ -14,20 +14,8 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
         Activity::SetAside => {
             Operation::MoveDataDirectoryAside { suffix: String::from("failed_bootstrap") }
         }
-        Activity::RunClusterInitFlow => Operation::Run(FlowInput::ClusterInit {
-            epoch,
-            has_data: node.own().has_copy(),
-            runs: node.inspection.unmanaged,
-            remote: node.remote.clone(),
-            earlier_attempts: node.failures.creations,
-        }),
-        Activity::RunReplicaBuildFlow => Operation::Run(FlowInput::ReplicaBuild {
-            permission: node.permission.clone().unwrap_or(WipePermission::OwnLeftovers),
-            methods: node.rules.methods.clone(),
-            reinit: node.reinit.clone().unwrap_or_default(),
-            creates: false,
-            earlier_attempts: 0,
-        }),
+        Activity::RunClusterInitFlow => Operation::Run(creation(node)),
+        Activity::RunReplicaBuildFlow => Operation::Run(build(node)),
         Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Immediate },
         Activity::RunRejoinFlow => Operation::Run(FlowInput::Rejoin {
             source: node.upstream.clone().unwrap_or_default(),
@@ -93,6 +81,26 @@ fn failover(node: &Node) -> Operation {
     let reason = Cause::Failover.release_reason("");
     let release = Some(Release { epoch: node.epoch, reason, hand_over_to });
     Operation::Run(FlowInput::Demote { mode: StopMode::Immediate, release })
+}
+
+fn creation(node: &Node) -> FlowInput {
+    FlowInput::ClusterInit {
+        epoch: node.epoch,
+        has_data: node.own().has_copy(),
+        runs: node.inspection.unmanaged,
+        remote: node.remote.clone(),
+        earlier_attempts: node.failures.creations,
+    }
+}
+
+fn build(node: &Node) -> FlowInput {
+    FlowInput::ReplicaBuild {
+        permission: node.permission.clone().unwrap_or(WipePermission::OwnLeftovers),
+        methods: node.rules.methods.clone(),
+        reinit: node.reinit.clone().unwrap_or_default(),
+        creates: false,
+        earlier_attempts: 0,
+    }
 }
 
 fn recovery(node: &Node) -> FlowInput {

@@ -1,7 +1,7 @@
 //! The transition guards of the node flow.
 use super::{Guard, Node};
 use crate::node::assess::{Assessment, assess, may_be_rebuilt};
-use crate::node::situation::{LeaseStatus, Situation, TIMELINE_IS_CHANGING};
+use crate::node::situation::{LeaderTimeline, LeaseStatus, Situation};
 
 /// Returns true if a rejoin must begin again with the desired upstream. A rejoin from the leader
 /// continues when a cascade's source becomes available, because ending pg_rewind ruins the data (P9).
@@ -25,53 +25,41 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
     let holds_recorded_lease =
         matches!(&s.lease, LeaseStatus::Mine { epoch, .. } if *epoch == node.epoch);
     match guard {
-        Guard::StopAsked => s.requests.stop,
-        Guard::StopsInPause => s.requests.stop && s.policy.paused && !s.policy.pause_ends && runs,
-        Guard::MustStartFirst => s.requests.stop && s.policy.paused && !s.policy.pause_ends,
+        Guard::StopAsked => s.stop_is_due(),
+        Guard::StopsInPause => s.stop_is_due() && s.policy.paused && !s.policy.pause_ends && runs,
+        Guard::MustStartFirst => s.stop_is_due() && s.policy.paused && !s.policy.pause_ends,
         Guard::EndedInPause => (s.policy.paused || s.policy.is_returning) && !runs,
-        Guard::GuardIsMissing => {
-            s.policy.paused
-                && holds_recorded_lease
-                && writable
-                && s.local.armed.is_none()
-                && node.remote.is_none()
-        }
+        Guard::GuardIsMissing => writable && holds_recorded_lease && lacks_guard(node, s),
         Guard::PauseHasBegun => !node.paused && s.policy.paused,
         Guard::PauseIsOver => node.paused && !s.policy.paused,
-        Guard::StopsWithoutPostgres => s.requests.stop && own.is_foreign(s),
+        Guard::StopsWithoutPostgres => s.stop_is_due() && own.is_foreign(s),
         Guard::ForeignClusterRuns => runs && s.local.foreign,
         Guard::GuardIsLeftOver => own.guard_is_left_over(s),
-        Guard::MustStepDown => leads && s.standby.remote.is_some() && writable && !s.policy.paused,
+        Guard::MustStepDown => {
+            leads && s.standby.remote.is_some() && writable && !s.policy.paused && s.is_prepared()
+        }
         Guard::HasNeverFollowed => leads && s.standby.never_followed,
         Guard::LeadsHere => leads && s.standby.is_primary_cluster(),
         Guard::ReinitializeAsked => own.rebuild_requested(s),
         Guard::ReplacementAsked => own.replacement_requested(s),
         Guard::ReinitializeForced => s.requests.reinitialize && may_be_rebuilt(s),
         Guard::LeaseIsLost => lease_is_lost(node, s),
-        Guard::PrimaryLostItsLease => {
-            node.epoch != 0
-                && writable
-                && !holds_recorded_lease
-                && !s.local.guarded
-                && !s.policy.paused
-        }
+        Guard::PrimaryLostItsLease => writable && !holds_recorded_lease && is_unprotected(node, s),
         Guard::LeaderChanged => s.upstream.is_some() && s.upstream != node.upstream,
         Guard::PostmasterIsGone => !runs,
         Guard::IsTimelineBehind => is_timeline_behind(node, s),
         Guard::DataIsBack => s.local.data_is_back && own.has_no_copy(),
         Guard::DataIsGone => runs && s.local.data_is_gone && !s.policy.paused,
-        Guard::RestartAsked => s.requests.restart,
+        Guard::RestartAsked => s.restart_is_due(),
         Guard::UpstreamChanged => s.upstream.is_some() && s.upstream != node.upstream,
         Guard::MustDetach => {
             s.sync.ended_at > node.detached_at && runs && s.local.in_recovery == Some(true)
         }
-        Guard::HandOverIsDue => {
-            leads && s.hand_over.as_ref().is_some_and(|h| h.candidate.is_some())
-        }
+        Guard::HandOverIsDue => leads && s.due_hand_over().is_some_and(|h| h.candidate.is_some()),
         Guard::HandOverIsImpossible => {
-            leads && s.hand_over.as_ref().is_some_and(|h| h.candidate.is_none())
+            leads && s.due_hand_over().is_some_and(|h| h.candidate.is_none())
         }
-        Guard::SyncStepIsDue => leads && s.sync.step.is_some(),
+        Guard::SyncStepIsDue => leads && s.sync.step.is_some() && !s.sync.is_postponed,
         Guard::FailoverEndsWait => failover_ends_wait(s),
         Guard::FailoverReplacesHandOver => failover_replaces_hand_over(node, s),
         Guard::ExitedBeforeHandOver => !runs && evaluate_guard(node, Guard::HandOverIsDue, s),
@@ -96,7 +84,7 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
 /// Returns true if the operator has named an eligible successor in a failover request, and this
 /// leader accepts no writes (P10). A switchover must lose nothing, so it waits for the primary.
 fn failover_ends_wait(s: &Situation) -> bool {
-    let request = s.hand_over.as_ref().filter(|it| it.candidate.is_some()).map(|it| &it.request);
+    let request = s.due_hand_over().filter(|it| it.candidate.is_some()).map(|it| it.request);
     request.is_some_and(|it| it.leader.is_none() && it.candidate.is_some())
         && s.standby.is_primary_cluster()
         && !s.local.may_serve_writes()
@@ -116,6 +104,16 @@ fn was_restarted_as_standby(node: &Node, s: &Situation) -> bool {
     is_standby && may_be_manual && !s.local.guarded && lease_is_lost(node, s)
 }
 
+/// Returns true if the leader of a paused primary cluster has no guard, as after a manual start.
+fn lacks_guard(node: &Node, s: &Situation) -> bool {
+    s.policy.paused && s.local.armed.is_none() && node.remote.is_none()
+}
+
+/// Returns true if neither a guard nor a pause lets a former leader keep its server running.
+fn is_unprotected(node: &Node, s: &Situation) -> bool {
+    node.epoch != 0 && !s.local.guarded && !s.policy.paused
+}
+
 fn lease_is_lost(node: &Node, s: &Situation) -> bool {
     match &s.lease {
         LeaseStatus::Mine { epoch, .. } => *epoch != node.epoch,
@@ -129,8 +127,11 @@ fn lease_is_lost(node: &Node, s: &Situation) -> bool {
 fn is_timeline_behind(node: &Node, s: &Situation) -> bool {
     // A leader that was rewound may be on an older timeline than before.
     let has_changed = |now: Option<u32>, compared: u32| now.is_some_and(|now| now != compared);
-    let is_behind = s.timeline_behind_since == Some(TIMELINE_IS_CHANGING)
-        || has_changed(s.timeline_behind_since, node.timeline_behind_since)
+    let is_behind = s.timeline_behind_since == Some(LeaderTimeline::UnderRepair)
+        || has_changed(
+            s.timeline_behind_since.and_then(LeaderTimeline::known),
+            node.timeline_behind_since,
+        )
         || has_changed(s.timeline_diverged_from, node.timeline_diverged_from);
     is_behind && node.upstream.is_some()
 }

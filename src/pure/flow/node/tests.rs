@@ -167,10 +167,9 @@ fn detached_leader_is_not_followed_again() {
         let lease = LeaseStatus::Theirs { leader: Some("b".into()) };
         let sync = SyncStatus { version, ..SyncStatus::default() };
         let led = Situation { lease, sync, upstream: Some(source("b")), ..Situation::default() };
-        match node.event_of(Occurrence::Situation(&led)) {
-            Some(Event::SituationChanged(seen)) => *seen == led,
-            other => panic!("{other:?}"),
-        }
+        let event = node.event_of(Occurrence::Situation(&led)).expect("the flow has this event");
+        assert!(matches!(&event, Event::SituationChanged(journaled) if **journaled == led));
+        node.allows(Guard::UpstreamChanged, &Input::Event(event))
     };
     assert_eq!((follows(29), follows(31)), (false, true));
 }
@@ -179,12 +178,12 @@ fn detached_leader_is_not_followed_again() {
 #[test]
 fn replica_behind_leader_timeline_is_compared_again() {
     let mut node = following();
-    let left_past = |at, past| {
+    let left_past = |at: Option<u32>, past| {
         let Input::Event(Event::SituationChanged(mut situation)) = situation_changed(Some("b"))
         else {
             panic!()
         };
-        situation.timeline_behind_since = at;
+        situation.timeline_behind_since = at.map(Into::into);
         situation.timeline_diverged_from = past;
         Input::Event(Event::SituationChanged(situation))
     };

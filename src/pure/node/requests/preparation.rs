@@ -1,148 +1,166 @@
-//! Withholds the request for a planned stop from the flows until a checkpoint has been written.
-//!
-//! That checkpoint can take minutes. It runs in the background, so the `node` flow keeps maintaining
-//! the synchronous set, following the leader and accepting a promotion (P10).
+//! Runs the `planned_stop` flow for the daemon and for the simulator, and reports its progress in
+//! the situation. The drivers write the checkpoint.
 pub mod clients;
+
+use std::io;
 
 use crate::cluster::Millis;
 use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::slots::watch::SlotWatch;
+use crate::cluster::slots::watch::{Observation, SlotWatch};
 use crate::cluster::state::ClusterState;
 use crate::cluster::stop::CHECKPOINT_STANDSTILL_MS;
-use crate::flow::node::State;
-use crate::node::situation::{HandOver, Situation};
-use clients::{ClientWait, Verdict};
+use crate::flow::node;
+use crate::flow::planned_stop::{
+    ClientDecision, Cue, Event, NodeActivity, Outcome, PlannedStop, Purpose, Request, State,
+};
+use crate::machine::Machine;
+use crate::machine::any::{self, AnyJournal, AnyMachine};
+use crate::node::situation::{HandOver, Preparation, Situation};
+use clients::ClientWait;
 
-/// The reason for a planned stop.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Purpose {
-    SiteHandover,
-    Switchover,
-    DaemonStop,
-    Restart,
+/// What a driver knows about its member in addition to the situation.
+pub struct Member<'a> {
+    /// The state of the `node` flow, or `None` unless that flow is running.
+    pub state: Option<node::State>,
+    pub observation: Observation<'a>,
+    /// Whether the daemon has received a second stop signal.
+    pub is_hurried: bool,
+    /// The result of [`crate::cluster::stop::is_in_service`] for this member.
+    pub is_in_service: bool,
 }
 
-/// How a background checkpoint has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Written,
-    Failed,
-    Stalled,
-}
-
-#[derive(Clone, Debug)]
-struct Run {
-    purpose: Purpose,
-    began: Millis,
-    /// The requested switchover, with the last candidate that could take over.
-    hand_over: Option<HandOver>,
-    outcome: Option<Outcome>,
-}
-
-/// The steps that precede a planned stop in one daemon. The driver passes each situation to
-/// `clients`, and then to [`StopPreparation::review`] for the checkpoint.
+/// The `planned_stop` flow of one daemon.
 #[derive(Clone, Debug, Default)]
 pub struct StopPreparation {
     pub slots: SlotWatch,
     pub clients: ClientWait,
-    /// The number of the latest run. The outcome of an earlier run is dropped.
+    /// The current or last run of the flow.
+    machine: Option<Machine<PlannedStop>>,
+    /// The number of the latest checkpoint. The outcome of an earlier one is dropped.
     number: u64,
-    run: Option<Run>,
+    began: Millis,
+    /// The outcome of that checkpoint, until the flow has received it.
+    ended: Option<Outcome>,
 }
 
 impl StopPreparation {
-    /// Removes the requests from `s` that must wait for the checkpoint. Returns the number of the
-    /// run that the driver must begin now, if any.
+    /// Advances the flow, and records its progress in `s`. Returns the number of the checkpoint that
+    /// the driver must begin now, if any.
     ///
-    /// `state` is `None` unless the `node` flow is running. `is_in_service` applies
-    /// [`crate::cluster::stop::is_in_service`] to this member.
+    /// # Errors
+    /// Returns an error if the journal cannot be written. The driver must then fence the node.
     pub fn review(
         &mut self,
         s: &mut Situation,
-        (state, cluster): (Option<State>, &ClusterState),
-        is_in_service: impl FnOnce() -> bool,
-        now: Millis,
-    ) -> Option<u64> {
-        use State::*;
-        let is_primary = is_primary(state);
-        let serves = match state {
-            Some(Following | Retargeting | Detaching | Comparing) => true,
-            Some(DivergenceUnknown | StandbyLeading) => true,
-            // A standby passes through these states after a failed operation.
-            Some(WaitingToRetry | Inspecting | Deciding) => self.running().is_some(),
-            // The flows of these states read the outcome.
-            Some(Restarting | SwitchingOver | SteppingDown | ShuttingDown | FailingOverAtStop)
-                if self.outcome().is_some() =>
-            {
-                return None;
+        member: &Member,
+        journal: &mut dyn AnyJournal,
+    ) -> io::Result<Option<u64>> {
+        if let Some(outcome) = self.ended.take() {
+            self.deliver(Event::CheckpointEnded(outcome), journal)?;
+        }
+        let cue = self.cue(s, member);
+        let was_checkpointing = self.state() == State::Checkpointing;
+        if self.state() != State::Ended {
+            self.deliver(Event::SituationChanged(cue), journal)?;
+        } else if cue.has_work() {
+            let known = PlannedStop { request: cue.request, outcome: None };
+            self.machine = Some(any::start_typed(known, journal)?);
+        }
+        s.preparation = self.progress();
+        let begins = !was_checkpointing && self.state() == State::Checkpointing;
+        if begins {
+            (self.number, self.began) = (self.number + 1, member.observation.now);
+        }
+        Ok(begins.then_some(self.number))
+    }
+
+    fn cue(&mut self, s: &mut Situation, member: &Member) -> Cue {
+        let Member { state, ref observation, is_hurried, is_in_service } = *member;
+        if let Some(accepted) = self.request().and_then(|it| it.hand_over.as_ref()) {
+            keep_candidate(s, accepted, self.outcome().is_some(), observation.cluster);
+        }
+        self.slots.observe(observation);
+        self.clients.review(s, state, observation, is_hurried);
+        let purpose = purpose(s, is_primary(state)).filter(|_| s.local.postmaster_alive);
+        let (hand_over, clients) = (s.hand_over.clone(), self.clients.decision());
+        let request = Request { purpose, hand_over, clients };
+        Cue { request, node: activity(state), is_in_service }
+    }
+
+    fn deliver(&mut self, event: Event, journal: &mut dyn AnyJournal) -> io::Result<()> {
+        let Some(machine) = &mut self.machine else { return Ok(()) };
+        any::deliver::<PlannedStop>(machine, event, journal).map(drop)
+    }
+
+    /// Returns the current or last run of the flow.
+    pub fn machine(&self) -> Option<&dyn AnyMachine> {
+        self.machine.as_ref().map(|machine| machine as &dyn AnyMachine)
+    }
+
+    fn state(&self) -> State {
+        self.machine.as_ref().map_or(State::Ended, Machine::state)
+    }
+
+    fn request(&self) -> Option<&Request> {
+        Some(&self.machine.as_ref().filter(|it| !it.is_ended())?.knowledge().request)
+    }
+
+    fn progress(&self) -> Preparation {
+        let Some(request) = self.request() else { return Preparation::Done };
+        match self.state() {
+            State::AwaitingClients => Preparation::AwaitingClients,
+            State::Checkpointing if request.clients == Some(ClientDecision::Wait) => {
+                Preparation::AwaitingClients
             }
-            _ => is_primary,
-        };
-        // The wait for clients has withheld the request, which still needs its checkpoint (P9).
-        if serves && self.running().is_some() && self.clients.verdict() == Some(Verdict::Wait) {
-            return None;
+            State::Checkpointing => Preparation::Checkpointing,
+            State::Refused => Preparation::SwitchoverRefused,
+            State::Stalled if request.purpose == Some(Purpose::Switchover) => {
+                Preparation::SwitchoverRefused
+            }
+            _ => Preparation::Done,
         }
-        let known = self.run.take();
-        if let Some(run) = &known {
-            keep_candidate(s, run.hand_over.as_ref(), run.outcome.is_some(), cluster);
-        }
-        let purpose = purpose(s, is_primary).filter(|_| serves && s.local.postmaster_alive)?;
-        let is_new = known.is_none();
-        if is_new && matches!(purpose, Purpose::DaemonStop | Purpose::Restart) && !is_in_service() {
-            return None;
-        }
-        let (began, outcome) = known.map_or((now, None), |run| (run.began, run.outcome));
-        self.run = Some(Run { purpose, began, hand_over: s.hand_over.clone(), outcome });
-        self.number += u64::from(is_new);
-        if outcome.is_none() {
-            (s.requests.stop, s.requests.restart) = (false, false);
-            s.hand_over.take_if(|it| is_primary && it.candidate.is_some());
-            s.standby.remote.take_if(|_| purpose == Purpose::SiteHandover);
-        } else if outcome == Some(Outcome::Stalled) && purpose == Purpose::Switchover {
-            // The shutdown would hang too, so the flow must reject the request.
-            s.hand_over.iter_mut().for_each(|it| it.candidate = None);
-        }
-        is_new.then_some(self.number)
     }
 
-    fn running(&self) -> Option<&Run> {
-        self.run.as_ref().filter(|run| run.outcome.is_none())
+    /// Returns the purpose of the running checkpoint.
+    fn running(&self) -> Option<Purpose> {
+        self.request()?.purpose.filter(|_| self.state() == State::Checkpointing)
     }
 
-    /// Returns the standstill in ms after which this run has stalled, or `None` if no request waits
-    /// for the run any more.
+    /// Returns the standstill in ms after which this checkpoint has stalled, or `None` if no request
+    /// waits for it any more.
     pub fn standstill_ms(&self, number: u64) -> Option<Millis> {
-        Some(match self.running().filter(|_| number == self.number)?.purpose {
+        Some(match self.running().filter(|_| number == self.number && self.ended.is_none())? {
             Purpose::Switchover => 120_000,
             Purpose::SiteHandover => 60_000,
             Purpose::DaemonStop | Purpose::Restart => CHECKPOINT_STANDSTILL_MS,
         })
     }
 
+    /// Records the end of a checkpoint. The driver must then build a new situation.
     pub fn end(&mut self, number: u64, outcome: Outcome) {
-        if let Some(run) = self.run.as_mut().filter(|_| number == self.number) {
-            run.outcome = Some(outcome);
+        if self.standstill_ms(number).is_some() {
+            self.ended = Some(outcome);
         }
     }
 
     /// Returns the outcome of the checkpoint for the current stop. Without an outcome, for example
-    /// after a restart of the daemon, the flow writes the checkpoint itself.
+    /// after a restart of the daemon, the flow that stops the server writes the checkpoint itself.
     pub fn outcome(&self) -> Option<Outcome> {
-        self.run.as_ref()?.outcome
+        self.machine.as_ref()?.knowledge().outcome
     }
 
-    /// Returns true if [`StopPreparation::review`] may have changed the last situation.
+    /// Returns true if the next [`StopPreparation::review`] may differ although only time has passed.
     pub fn is_active(&self) -> bool {
-        self.run.is_some() || self.clients.is_active()
+        self.request().is_some() || self.clients.is_active()
     }
 
     /// Returns the phase of the request that is waiting. A stop of the daemon has no phase.
     pub fn phase(&self) -> Option<Phase> {
-        let Some(run) = self.running() else { return self.clients.phase() };
-        match run.purpose {
-            Purpose::Switchover => Some(Phase::Demoting),
-            Purpose::Restart => Some(Phase::Restarting),
-            Purpose::SiteHandover | Purpose::DaemonStop => None,
+        match self.running() {
+            Some(Purpose::Switchover) => Some(Phase::Demoting),
+            Some(Purpose::Restart) => Some(Phase::Restarting),
+            Some(Purpose::SiteHandover | Purpose::DaemonStop) => None,
+            None => self.clients.phase(),
         }
     }
 
@@ -150,14 +168,27 @@ impl StopPreparation {
     pub fn describe(&self, facts: &mut Facts, now: Millis) {
         self.slots.describe(facts);
         self.clients.describe(facts, now);
-        if let Some((phase, run)) = self.phase().zip(self.running()) {
-            (facts.phase, facts.phase_ms) = (phase, now.saturating_sub(run.began));
+        if let Some(phase) = self.phase().filter(|_| self.running().is_some()) {
+            (facts.phase, facts.phase_ms) = (phase, now.saturating_sub(self.began));
         }
     }
 }
 
-fn is_primary(state: Option<State>) -> bool {
-    use State::*;
+fn activity(state: Option<node::State>) -> NodeActivity {
+    use node::State::*;
+    match state {
+        Some(Following | Retargeting | Detaching | Comparing) => NodeActivity::Serving,
+        Some(DivergenceUnknown | StandbyLeading) => NodeActivity::Serving,
+        Some(WaitingToRetry | Inspecting | Deciding) => NodeActivity::Retrying,
+        Some(Restarting | SwitchingOver | SteppingDown) => NodeActivity::Stopping,
+        Some(ShuttingDown | FailingOverAtStop) => NodeActivity::Stopping,
+        _ if is_primary(state) => NodeActivity::Serving,
+        _ => NodeActivity::Other,
+    }
+}
+
+fn is_primary(state: Option<node::State>) -> bool {
+    use node::State::*;
     matches!(state, Some(Leading | AdjustingSync | RejectingSwitchover | ForgettingRemote))
 }
 
@@ -171,7 +202,7 @@ fn purpose(s: &Situation, is_primary: bool) -> Option<Purpose> {
         }
         () if is_primary && has_candidate => Some(Purpose::Switchover),
         () if s.requests.stop => Some(Purpose::DaemonStop),
-        () => s.requests.restart.then_some(Purpose::Restart),
+        () => s.requests.wants_restart().then_some(Purpose::Restart),
     }
 }
 
@@ -179,11 +210,10 @@ fn purpose(s: &Situation, is_primary: bool) -> Option<Purpose> {
 /// unavailable. The `switchover` flow checks the candidate again, but not the synchronous set.
 fn keep_candidate(
     s: &mut Situation,
-    accepted: Option<&HandOver>,
+    accepted: &HandOver,
     is_wait_over: bool,
     cluster: &ClusterState,
 ) {
-    let Some(accepted) = accepted else { return };
     let is_lost = |it: &&mut HandOver| it.request == accepted.request && it.candidate.is_none();
     if let Some(current) = s.hand_over.as_mut().filter(is_lost) {
         let must_be_synchronous = is_wait_over && accepted.request.leader.is_some();
@@ -194,4 +224,4 @@ fn keep_candidate(
 }
 
 #[cfg(test)]
-mod tests;
+pub(in crate::node) mod tests;

@@ -2,51 +2,43 @@
 //! unchanged.
 //!
 //! [`compute`] derives the situation from one moment. The rules here also remember earlier moments,
-//! and withhold the parts of the situation that must wait for something.
+//! and record what a request or a step must wait for. They remove nothing: the guards decide.
+use std::io;
+
 use super::compute::compute;
 use super::{LeaseStatus, Situation, Sources};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::poll_sequence::PollSequence;
-use crate::cluster::slots::watch::Observation;
 use crate::cluster::sync::SyncStep;
 use crate::cluster::sync::inherited::InheritedNames;
 use crate::cluster::sync::removal::{Inquiry, Removals};
 use crate::cluster::{Millis, RaftId};
 use crate::config::Dynamic;
-use crate::flow::node::State;
-use crate::node::requests::preparation::StopPreparation;
+use crate::machine::any::AnyJournal;
+use crate::node::requests::preparation::{Member, StopPreparation};
 
 /// Everything that a driver observes for one situation.
 pub struct Inputs<'a> {
     pub sources: Sources<'a>,
     /// Whether the guard has suspended PostgreSQL.
     pub is_suspended: bool,
-    /// Whether this node is creating the cluster.
-    pub is_bootstrapping: bool,
     /// Whether the cluster cannot start from this node's existing data yet.
     pub has_adoption_obstacle: bool,
     /// The step for the synchronous set that has failed and must not be repeated yet.
     pub delayed_sync_step: Option<SyncStep>,
     /// The polls of the local PostgreSQL.
     pub polls: PollSequence,
-    /// `None` if the situation is only for a flow that never stops PostgreSQL itself.
-    pub stop: Option<StopInputs<'a>>,
 }
 
 /// The inputs of the steps that precede a planned stop.
 pub struct StopInputs<'a> {
     /// The state of those steps. The driver owns it, because the stop reads their outcome.
     pub preparation: &'a mut StopPreparation,
-    /// The state of the `node` flow, or `None` unless that flow is running.
-    pub state: Option<State>,
-    pub observation: Observation<'a>,
-    /// Whether the daemon has received a second stop signal.
-    pub is_hurried: bool,
-    /// The result of [`crate::cluster::stop::is_in_service`] for this member.
-    pub is_in_service: bool,
+    pub member: Member<'a>,
+    pub journal: &'a mut dyn AnyJournal,
 }
 
-/// A finished situation, and the work that its withheld parts wait for.
+/// A finished situation, and the work that its requests and steps wait for.
 #[derive(Debug, Default)]
 pub struct Built {
     pub situation: Situation,
@@ -57,7 +49,7 @@ pub struct Built {
     pub turn_to_check: Option<u64>,
     /// The number of the background checkpoint that the driver must begin.
     pub checkpoint: Option<u64>,
-    /// Whether the same sources may give another situation later, because a part is withheld.
+    /// Whether the same sources may give another situation later, because something waits.
     pub is_provisional: bool,
 }
 
@@ -69,8 +61,8 @@ pub struct SituationBuilder {
     removals: Removals,
     /// The last version of a rolling restart whose preflight check was requested, or 0.
     checked_turn: u64,
-    /// The last version for which that check passed, or 0.
-    permitted_turn: u64,
+    /// The last version for which that check passed.
+    permitted_turn: Option<u64>,
 }
 
 impl SituationBuilder {
@@ -82,59 +74,65 @@ impl SituationBuilder {
 
     /// Records that the preflight check for this version of a rolling restart has passed.
     pub fn permit_turn(&mut self, version: u64) {
-        self.permitted_turn = version;
+        self.permitted_turn = Some(version);
     }
 
-    /// Returns the situation for `inputs`.
+    /// Returns the situation for a flow that never stops PostgreSQL itself.
     pub fn build(&mut self, inputs: Inputs) -> Built {
         let Sources { own, cluster, dynamic, now, .. } = inputs.sources;
         let members: Vec<&Facts> = inputs.sources.heard.values().copied().collect();
         let silent = inputs.sources.silent.clone();
-        let is_restart_requested = inputs.sources.requests.restart;
         let situation = compute(inputs.sources, inputs.is_suspended);
         let mut built = Built { situation, ..Built::default() };
 
-        // The arbiter may have granted the lease on facts from before the obstacle.
-        let creates = matches!(built.situation.lease, LeaseStatus::Mine { creates: true, .. });
-        if creates && inputs.has_adoption_obstacle && !inputs.is_bootstrapping {
-            built.situation.lease = LeaseStatus::Nobody;
-            built.is_provisional = true;
-        }
+        built.situation.cluster.adoption_is_blocked = inputs.has_adoption_obstacle;
 
-        let had_step = built.situation.sync.step.is_some();
-        self.keep_inherited_names(&mut built.situation, own, &members, dynamic, now);
-        let step = &mut built.situation.sync.step;
-        built.inquiries = self.removals.review(step, cluster, &members, &silent, inputs.polls);
-        if *step == inputs.delayed_sync_step {
-            *step = None;
-        }
-        built.is_provisional |= had_step && step.is_none();
+        let mut due = built.situation.sync.step.clone();
+        self.keep_inherited_names(&built.situation.lease, &mut due, own, &members, dynamic, now);
+        built.inquiries = self.removals.review(&mut due, cluster, &members, &silent, inputs.polls);
+        let is_due = due.is_some() && due != inputs.delayed_sync_step;
+        built.situation.sync.is_postponed = built.situation.sync.step.is_some() && !is_due;
 
-        if let Some(stop) = inputs.stop {
-            self.await_preflight(&mut built, is_restart_requested);
-            prepare_stop(&mut built, stop);
-        }
+        let turn = built.situation.rollout.own_turn;
+        built.situation.requests.rolling_restart = self.is_permitted(turn);
+        built.is_provisional =
+            built.situation.sync.is_postponed || turn.is_some() || inputs.has_adoption_obstacle;
         built
     }
 
-    /// Withholds a change of synchronous_standby_names while the adopted value must remain.
+    /// Returns the situation for `inputs` with the progress of a planned stop, for the `node` flow.
+    ///
+    /// # Errors
+    /// Returns an error if the journal cannot be written. The driver must then fence the node.
+    pub fn build_with_stop(&mut self, inputs: Inputs, stop: StopInputs) -> io::Result<Built> {
+        let mut built = self.build(inputs);
+        built.turn_to_check = self.unchecked_turn(built.situation.rollout.own_turn);
+        let StopInputs { preparation, member, journal } = stop;
+        let was_active = preparation.is_active();
+        built.checkpoint = preparation.review(&mut built.situation, &member, journal)?;
+        built.is_provisional |= was_active || preparation.is_active();
+        Ok(built)
+    }
+
+    /// Postpones the `due` change of synchronous_standby_names while the adopted value must remain.
     fn keep_inherited_names(
         &mut self,
-        situation: &mut Situation,
+        lease: &LeaseStatus,
+        due: &mut Option<SyncStep>,
         own: RaftId,
         members: &[&Facts],
         dynamic: &Dynamic,
         now: Millis,
     ) {
         let Some(names) = &mut self.inherited_names else { return };
-        match situation.lease {
+        match lease {
             LeaseStatus::Theirs { .. } => self.inherited_names = None,
             LeaseStatus::Nobody | LeaseStatus::Mine { creates: true, .. } => {}
             LeaseStatus::Mine { creates: false, .. } => {
                 let own = members.iter().find(|facts| facts.raft_id == own);
                 let Some(sql) = own.and_then(|facts| facts.sql.as_ref()) else { return };
                 if names.observe(sql, members, dynamic, now) {
-                    situation.sync.step.take_if(|step| names.postpones(step, now));
+                    due.take_if(|step| names.postpones(step, now));
                 } else {
                     self.inherited_names = None;
                 }
@@ -142,32 +140,16 @@ impl SituationBuilder {
         }
     }
 
-    /// Withholds the restart of this node's turn in a rolling restart until its preflight check has
-    /// passed. An operator's own request for a restart remains.
-    fn await_preflight(&mut self, built: &mut Built, is_restart_requested: bool) {
-        let Some(version) = built.situation.rollout.own_turn else { return };
-        if version == self.permitted_turn {
-            return;
-        }
-        built.situation.requests.restart = is_restart_requested;
-        built.is_provisional = true;
-        if version != self.checked_turn {
-            self.checked_turn = version;
-            built.turn_to_check = Some(version);
-        }
+    fn is_permitted(&self, turn: Option<u64>) -> bool {
+        turn.is_some() && turn == self.permitted_turn
     }
-}
 
-/// Withholds the requests that must wait for the clients of slots, and then for a checkpoint.
-fn prepare_stop(built: &mut Built, stop: StopInputs) {
-    let StopInputs { preparation, state, observation, is_hurried, is_in_service } = stop;
-    let Observation { cluster, now, .. } = observation;
-    let was_active = preparation.is_active();
-    let situation = &mut built.situation;
-    preparation.slots.observe(&observation);
-    preparation.clients.review(situation, state, &observation, is_hurried);
-    built.checkpoint = preparation.review(situation, (state, cluster), || is_in_service, now);
-    built.is_provisional |= was_active || preparation.is_active();
+    /// Returns the version of this node's turn in a rolling restart once, for its preflight check.
+    fn unchecked_turn(&mut self, turn: Option<u64>) -> Option<u64> {
+        let version = turn.filter(|it| *it != self.checked_turn)?;
+        self.checked_turn = version;
+        Some(version)
+    }
 }
 
 #[cfg(test)]

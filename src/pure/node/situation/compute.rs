@@ -5,8 +5,8 @@ use super::rollout::{has_lost_server, needs_primary, rollout_status};
 use super::standby_cluster::standby_status;
 use super::upstream::{clone_offers, timeline_behind_since, timeline_diverged_from, upstream};
 use super::{
-    HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy, Situation, Sources,
-    SyncStatus,
+    HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy, Preparation,
+    Situation, Sources, SyncStatus,
 };
 use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
 use crate::cluster::RaftId;
@@ -68,16 +68,17 @@ pub fn compute(s: Sources, is_suspended: bool) -> Situation {
             is_returning: s.is_returning,
         },
         requests: OperatorRequests {
-            restart: s.requests.restart || rollout.own_turn.is_some(),
             reinitialize: s.requests.reinitialize && leader_has_begun,
             ..s.requests
         },
         sync: SyncStatus {
             step: sync_step,
+            is_postponed: false,
             version: s.cluster.sync_version,
             barrier: s.cluster.sync.as_ref().filter(|_| waits_for_a_standby(own)).cloned(),
             ended_at: s.cluster.detaches_since(),
         },
+        preparation: Preparation::Done,
         lease,
         upstream,
         standby,
@@ -124,6 +125,7 @@ fn known_cluster(s: &Sources, lease: &LeaseStatus) -> KnownCluster {
         system_identifier: s.cluster.system_identifier().map(str::to_string),
         config_version: s.cluster.config_version,
         reserved_timeline: s.cluster.leader_timeline(),
+        adoption_is_blocked: false,
         lease_is_awaited: is_ours && *lease == LeaseStatus::Nobody,
     }
 }

@@ -2,7 +2,7 @@
 use std::cmp::Ordering;
 use std::iter;
 
-use super::{LeaseStatus, Sources, TIMELINE_IS_CHANGING};
+use super::{LeaderTimeline, LeaseStatus, Sources};
 use crate::cluster::consistency::{fork_from_leader, is_unfit};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
@@ -69,7 +69,7 @@ pub(super) fn upstream(
         return None;
     }
     let leadership = Leadership::of(s.cluster, s.dynamic, |id| s.fresh(id));
-    if s.requests.restart {
+    if s.requests.wants_restart() {
         // A restart rewrites the upstream, so it needs one even while the lease is in doubt.
         if let Some(source) = current_primary(s, &leadership) {
             return Some(source);
@@ -102,11 +102,11 @@ pub(super) fn upstream(
 /// Returns the leader's timeline if this node is not streaming and that timeline is newer than its
 /// own, or the leader was rewound to it. A replica that was compared with its leader before the
 /// change may have more WAL than the leader. It would never stream, so it must be compared again.
-pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
+pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<LeaderTimeline> {
     let leader = leader(s, lease)?;
     let follows = s.dynamic.standby_cluster.is_some();
     if follows && is_under_repair(leader) {
-        return Some(TIMELINE_IS_CHANGING);
+        return Some(LeaderTimeline::UnderRepair);
     }
     let lead = leader.sql.as_ref()?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
@@ -118,7 +118,7 @@ pub(super) fn timeline_behind_since(s: &Sources, lease: &LeaseStatus) -> Option<
         }
         Ordering::Greater => true,
     };
-    (own.in_recovery && !streams && is_elsewhere).then_some(lead.timeline)
+    (own.in_recovery && !streams && is_elsewhere).then_some(LeaderTimeline::Known(lead.timeline))
 }
 
 /// Returns true if the standby leader streams a timeline that only its WAL can distinguish from
@@ -148,7 +148,7 @@ fn leader<'a>(s: &'a Sources, lease: &LeaseStatus) -> Option<&'a Facts> {
 /// The same applies to a comparison with another timeline that had the same ID, and to a replica
 /// that has followed the archive to a timeline which the leader has skipped.
 pub(super) fn timeline_diverged_from(s: &Sources, lease: &LeaseStatus) -> Option<u32> {
-    let newest = timeline_behind_since(s, lease).filter(|it| *it != TIMELINE_IS_CHANGING)?;
+    let newest = timeline_behind_since(s, lease)?.known()?;
     let own = s.heard.get(&s.own)?.sql.as_ref()?;
     let lead = leader(s, lease)?.sql.as_ref()?;
     let is_past = fork_from_leader(s.cluster, lead, own).is_some();

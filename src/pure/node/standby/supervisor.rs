@@ -268,8 +268,7 @@ impl Supervisor {
     }
 
     fn start(&mut self, journal: &mut dyn AnyJournal) -> io::Result<()> {
-        let (started, _) = any::start(Standby::default(), journal)?;
-        self.machine = started.as_any().downcast_ref().cloned();
+        self.machine = Some(any::start_typed(Standby::default(), journal)?);
         Ok(())
     }
 

@@ -116,7 +116,7 @@ impl Timers {
         let found = found.filter(|(fork, _)| may_repair && findings.repaired_fork != Some(*fork));
         let fork = match found {
             Some((fork, true)) => fork,
-            _ => self.forks.observe(node.now, found.map(|(fork, _)| fork), node.copy)?,
+            _ => self.forks.observe(node.now, found.map(|(fork, _)| fork))?,
         };
         let reason = format!("creating the first WAL segment of timeline {}", fork.next);
         Some(repair(Repair::BeginTimeline(fork), reason))

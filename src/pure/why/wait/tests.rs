@@ -7,8 +7,10 @@ use crate::machine::FollowsSituation;
 use crate::view::TransitionView;
 
 /// The states in which a flow rests, or which another report explains: the diagnosis of the member
-/// or cluster, the progress of a cutover or rolling restart, or the activity of the `standby` flow.
-const EXPLAINED_ELSEWHERE: [(&str, &str); 5] = [
+/// or cluster, the progress of a cutover or rolling restart, the activity of the `standby` flow,
+/// or the long step that precedes a planned stop.
+const EXPLAINED_ELSEWHERE: [(&str, &str); 6] = [
+    ("planned_stop", "awaiting_clients refused checkpointing prepared stalled"),
     ("node", "deciding blocked following leading"),
     ("standby_leader", "leading_standbys unrelated_remote"),
     ("cutover", "choosing ready keeping"),

@@ -117,7 +117,7 @@ fn precedes_no_stop(world: &World, host: &Host) -> bool {
     let Some(daemon) = &host.daemon else { return false };
     let (cluster, requests) = (daemon.core.cluster(), &daemon.requests);
     let stops = requests.stop && !cluster.is_paused();
-    let is_requested = stops || requests.restart || cluster.failover.is_some();
+    let is_requested = stops || requests.wants_restart() || cluster.failover.is_some();
     !is_requested && daemon.flows.len() == 1 && cluster.cutover().is_none_or(|it| !it.is_active())
         || matches!(host.state(), Some(State::AwaitingLeader | State::Rejoining))
             && cannot_follow(world, host)
@@ -143,7 +143,7 @@ fn is_requested(host: &Host, step: &Running, watch: &Watch) -> bool {
     match step.kind {
         Kind::Shutdown => host.state() == Some(State::Rebuilding),
         Kind::Checkpoint => stops || requests.reinitialize,
-        _ => stops || requests.restart || requests.reinitialize || requests.cancel_build,
+        _ => stops || requests.wants_restart() || requests.reinitialize || requests.cancel_build,
     }
 }
 

@@ -23,7 +23,7 @@ impl Stops {
         let turn = daemon.core.cluster().rollout.as_ref().and_then(|it| it.turn.as_ref());
         let has_turn =
             turn.is_some_and(|it| it.member == host.raft_id && it.stage == Stage::Ordered);
-        let restarts = to == State::Restarting && !daemon.requests.restart;
+        let restarts = to == State::Restarting && !daemon.requests.wants_restart();
         if has_turn && (restarts || to == State::SwitchingOver) {
             self.begun = Some(host.at);
         }

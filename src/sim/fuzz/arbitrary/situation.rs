@@ -6,7 +6,7 @@ use surus_pure::cluster::state::Sync;
 use surus_pure::cluster::sync::SyncStep;
 use surus_pure::node::situation::{
     Demotion, HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy,
-    RolloutStatus, Situation, StandbyStatus, SyncStatus,
+    Preparation, RolloutStatus, Situation, StandbyStatus, SyncStatus,
 };
 use surus_pure::operation::{Offer, OfferKind};
 
@@ -25,6 +25,7 @@ pub fn situation(b: &mut Bytes) -> Situation {
             reserved_timeline: small(b),
             lease_is_awaited: b.flag(),
             awaits_member: b.flag(),
+            adoption_is_blocked: rarely(b),
         },
         local: local_server(b),
         upstream: b.some(source),
@@ -32,17 +33,26 @@ pub fn situation(b: &mut Bytes) -> Situation {
             source: source(b),
             kind: any_variant!(b, OfferKind: Leader, CloneFrom, Member),
         }),
-        timeline_behind_since: b.some(small),
+        timeline_behind_since: b.some(small).map(Into::into),
         timeline_diverged_from: b.some(small),
         hand_over: b.some(|b| HandOver { request: request(b), candidate: b.some(name) }),
         requests: OperatorRequests {
             restart: b.flag(),
+            repair_restart: rarely(b),
+            rolling_restart: rarely(b),
             reinitialize: b.flag(),
             build: reinit(b),
             cancel_build: rarely(b),
             stop: rarely(b),
         },
+        preparation: match rarely(b) {
+            true => {
+                any_variant!(b, Preparation: Done, AwaitingClients, Checkpointing, SwitchoverRefused)
+            }
+            false => Preparation::Done,
+        },
         sync: SyncStatus {
+            is_postponed: rarely(b),
             step: b.some(|b| any_variant!(b, SyncStep: Publish(b.some(sync)), Apply(name(b)))),
             version: b.number(),
             barrier: b.some(sync),

@@ -23,7 +23,7 @@ impl NodeContext {
             sql: seen.server.sql.as_ref(),
             version: seen.server.sql.as_ref().map(|sql| Version(sql.server_version)),
             contradictions: &seen.server.contradictions,
-            is_restart_pending: self.asked.requests.borrow().restart,
+            is_restart_pending: self.asked.requests.borrow().wants_restart(),
         };
         decide(&mut seen.standby, node)
     }

@@ -13,7 +13,7 @@ use crate::postgres::process::checkpointer::{is_checkpointer, sample};
 use crate::progress::RunningStep;
 use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::cluster::stop::writes_buffers_first;
-use surus_pure::node::requests::preparation::Outcome;
+use surus_pure::flow::planned_stop::Outcome;
 use surus_pure::operation::Report;
 use surus_pure::postgres::checkpoints::{has_shortened_work, is_worth_another, statement};
 use surus_pure::postgres::version::Version;

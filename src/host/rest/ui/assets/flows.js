@@ -71,10 +71,10 @@ export function memberButton({ name }, flows, isChosen, isOutdated) {
 export function renderFlows(member, flows, nowMs, problem) {
   const container = byId("flows");
   container.dataset.member = member;
-  // The innermost flow does the work, and its parents only wait for it. The standby flow runs
-  // next to them.
-  const stack = flows.filter((flow) => flow.flow !== "standby");
-  const innermostFirst = [...stack.reverse(), ...flows.filter((flow) => flow.flow === "standby")];
+  // The innermost flow does the work, and its parents only wait for it. Two flows run next
+  // to them.
+  const beside = flows.filter((flow) => ["standby", "planned_stop"].includes(flow.flow));
+  const innermostFirst = [...flows.filter((flow) => !beside.includes(flow)).reverse(), ...beside];
   patch(container,
     problem && html("p.notice", {}, problem),
     !problem && flows.length === 0 && html("p.empty", {}, `${member} runs no flow at this point.`),

@@ -83,9 +83,9 @@ fn each_guard_holds_after_its_specific_change() {
         (Guard::LeaderChanged, |_, s| s.upstream = Some(source("c"))),
         (Guard::UpstreamChanged, |_, s| s.upstream = Some(source("c"))),
         (Guard::PostmasterIsGone, |_, s| s.local.postmaster_alive = false),
-        (Guard::IsTimelineBehind, |_, s| s.timeline_behind_since = Some(2)),
+        (Guard::IsTimelineBehind, |_, s| s.timeline_behind_since = Some(2.into())),
         (Guard::IsTimelineBehind, |node, s| {
-            (node.timeline_behind_since, s.timeline_behind_since) = (5, Some(4));
+            (node.timeline_behind_since, s.timeline_behind_since) = (5, Some(4.into()));
         }),
         (Guard::DataIsGone, |_, s| s.local.data_is_gone = true),
         (Guard::DataIsBack, |node, s| {
@@ -125,10 +125,10 @@ fn guard_is_false_when_any_condition_is_missing() {
         (Guard::LeaderChanged, |node, s| (node.upstream, s.upstream) = (Some(source("c")), None)),
         (Guard::UpstreamChanged, |node, s| (node.upstream, s.upstream) = (Some(source("c")), None)),
         (Guard::IsTimelineBehind, |node, s| {
-            (node.timeline_behind_since, s.timeline_behind_since) = (2, Some(2));
+            (node.timeline_behind_since, s.timeline_behind_since) = (2, Some(2.into()));
         }),
         (Guard::IsTimelineBehind, |node, s| {
-            (node.upstream, s.timeline_behind_since) = (None, Some(2));
+            (node.upstream, s.timeline_behind_since) = (None, Some(2.into()));
         }),
         (Guard::DataIsGone, |_, s| {
             (s.local.data_is_gone, s.local.postmaster_alive) = (true, false);

@@ -1,6 +1,6 @@
-//! Withholds a planned leader change until the clients of slots can continue from the successor
-//! (P11). The wait precedes the checkpoint, and the leader stays in service (P10).
-use super::{Purpose, is_primary, keep_candidate, purpose};
+//! Decides whether a planned leader change must wait until the clients of slots can continue from the
+//! successor (P11). The leader stays in service meanwhile (P10).
+use super::{is_primary, purpose};
 use crate::cluster::Millis;
 use crate::cluster::facts::slot_gap::{SlotClient, SlotGap, WAIT_MS};
 use crate::cluster::facts::{Facts, Phase};
@@ -9,15 +9,8 @@ use crate::cluster::progress::{Measure, Progress, Step};
 use crate::cluster::slots::watch::{Observation, stranded_clients};
 use crate::cluster::stop::is_in_service;
 use crate::flow::node::State;
+use crate::flow::planned_stop::{ClientDecision, Purpose};
 use crate::node::situation::{HandOver, Situation};
-
-/// The decision about a leader change whose successor has a gap.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    Wait,
-    Cancel,
-    Proceed,
-}
 
 /// A possible successor's name and one of its gaps.
 type Gap = (String, SlotGap);
@@ -35,25 +28,22 @@ struct Wait {
 pub struct ClientWait {
     /// It lasts as long as its request, so that the request has one time limit.
     wait: Option<Wait>,
-    verdict: Option<Verdict>,
-    /// The gaps that have caused the verdict.
+    decision: Option<ClientDecision>,
+    /// The gaps that have caused the decision.
     gaps: Vec<Gap>,
 }
 
 impl ClientWait {
-    /// Removes the requests from `s` that must wait, or the candidate of a canceled switchover.
-    /// `is_hurried` means that the daemon has received a second stop signal.
-    pub fn review(
+    /// Decides about the requests in `s`. `is_hurried` means that
+    /// the daemon has received a second stop signal.
+    pub(super) fn review(
         &mut self,
-        s: &mut Situation,
+        s: &Situation,
         state: Option<State>,
         seen: &Observation,
         is_hurried: bool,
     ) {
         let known = std::mem::take(self);
-        if let Some(wait) = &known.wait {
-            keep_candidate(s, wait.hand_over.as_ref(), known.waiting().is_none(), seen.cluster);
-        }
         let hand_over = s.hand_over.clone().filter(|it| it.candidate.is_some());
         if !changes_leader(s, state, hand_over.is_some()) {
             return;
@@ -76,43 +66,38 @@ impl ClientWait {
         let is_awaited = |it: SlotClient| it.is_streaming() || it.is_protected() && !has_choice;
         let awaited = with(&|it| (is_switchover || is_stop) && is_awaited(it));
         let began = self.wait.as_ref().map_or(seen.now, |it| it.began);
-        let (verdict, gaps) = match with(&blocks) {
+        let (decision, gaps) = match with(&blocks) {
             _ if !awaited.is_empty() && !is_hurried && seen.now < began + WAIT_MS => {
                 let begin = || Progress::begin(Step::Catchup, began);
                 let mut progress = self.wait.take().map_or_else(begin, |it| it.progress);
                 let bytes = awaited.iter().fold(0, |sum, (_, gap)| gap.bytes.wrapping_add(sum));
                 progress.observe(Measure::of_work(bytes), seen.now);
                 self.wait = Some(Wait { hand_over, began, progress });
-                (s.requests.stop, s.requests.restart) = (false, false);
-                s.hand_over.take_if(|it| it.candidate.is_some());
-                (Verdict::Wait, awaited)
+                (ClientDecision::Wait, awaited)
             }
-            blocking if !blocking.is_empty() => {
-                s.hand_over.iter_mut().for_each(|it| it.candidate = None);
-                (Verdict::Cancel, blocking)
-            }
+            blocking if !blocking.is_empty() => (ClientDecision::Cancel, blocking),
             _ => {
                 let best = successors.into_iter().min_by_key(|it| stranded_clients(it));
-                (Verdict::Proceed, gaps_of(best))
+                (ClientDecision::Proceed, gaps_of(best))
             }
         };
-        (self.verdict, self.gaps) = ((!gaps.is_empty()).then_some(verdict), gaps);
+        (self.decision, self.gaps) = ((!gaps.is_empty()).then_some(decision), gaps);
     }
 
     /// Returns the last decision, or `None` if no request is due or the successor has no gap.
-    pub fn verdict(&self) -> Option<Verdict> {
-        self.verdict
+    pub fn decision(&self) -> Option<ClientDecision> {
+        self.decision
     }
 
-    /// Explains the verdict.
+    /// Explains the decision.
     pub fn reason(&self) -> String {
         let gaps = Vec::from_iter(self.gaps.iter().map(|(name, gap)| gap.describe(name)));
         let gaps = gaps.join(", and ");
-        match self.verdict {
-            Some(Verdict::Wait) => {
+        match self.decision {
+            Some(ClientDecision::Wait) => {
                 format!("{gaps}; waiting up to {} s for the client to catch up", WAIT_MS / 1000)
             }
-            Some(Verdict::Cancel) => format!(
+            Some(ClientDecision::Cancel) => format!(
                 "{gaps}; retry when the client has caught up, choose another candidate, or skip \
                  this check with `surus ctl failover`"
             ),
@@ -121,7 +106,7 @@ impl ClientWait {
     }
 
     fn waiting(&self) -> Option<&Wait> {
-        self.wait.as_ref().filter(|_| self.verdict == Some(Verdict::Wait))
+        self.wait.as_ref().filter(|_| self.decision == Some(ClientDecision::Wait))
     }
 
     pub(super) fn is_active(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Tests which parts of a situation are withheld, and for how long.
+//! Tests which parts of a situation must wait, and for how long.
 use std::collections::BTreeMap;
 
 use serde_json::json;
@@ -6,10 +6,15 @@ use serde_json::json;
 use super::*;
 use crate::cluster::facts::Phase;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
+use crate::cluster::slots::watch::Observation;
 use crate::cluster::state::{ClusterState, Purpose, Sync};
 use crate::config::PostgresSettings;
-use crate::node::requests::preparation::Outcome;
+use crate::flow::node::State;
+use crate::flow::planned_stop::Outcome;
+use crate::node::assess::{Assessment, Own, assess};
+use crate::node::requests::preparation::tests::States;
 use crate::node::situation::tests::{cluster, facts, sources};
+use crate::operation::Inspection;
 
 /// The daemon of node a, which holds the lease and has heard from no other member.
 struct Leader {
@@ -58,53 +63,60 @@ impl Leader {
         let mut inputs = Inputs {
             sources: sources(&self.cluster, (&dynamic, &settings), &heard),
             is_suspended: false,
-            is_bootstrapping: false,
             has_adoption_obstacle: false,
             delayed_sync_step: None,
             polls: PollSequence::default(),
-            stop: Some(StopInputs {
-                preparation: &mut self.preparation,
-                state: Some(State::Leading),
-                observation,
-                is_hurried: false,
-                is_in_service: true,
-            }),
         };
         change(&mut inputs);
-        self.builder.build(inputs)
+        let state = Some(State::Leading);
+        let member = Member { state, observation, is_hurried: false, is_in_service: true };
+        let journal = &mut States::default();
+        let stop = StopInputs { preparation: &mut self.preparation, member, journal };
+        self.builder.build_with_stop(inputs, stop).expect("the record is written")
     }
 }
 
+fn is_due(built: &Built) -> bool {
+    built.situation.sync.step.is_some() && !built.situation.sync.is_postponed
+}
+
 #[test]
-fn adoption_obstacle_withholds_only_a_lease_for_a_creation_that_has_not_begun() {
-    let holds_lease = |purpose, has_obstacle, is_bootstrapping| {
+fn adoption_obstacle_prevents_only_a_creation_and_hides_no_lease() {
+    let assessed = |purpose, has_obstacle| {
         let mut leader = Leader::new();
         leader.cluster.lease.as_mut().expect("a holds the lease").purpose = purpose;
-        let built = leader.build(|inputs| {
-            inputs.has_adoption_obstacle = has_obstacle;
-            inputs.is_bootstrapping = is_bootstrapping;
-        });
-        built.situation.epoch().is_some()
+        let mut s = leader.build(|inputs| inputs.has_adoption_obstacle = has_obstacle).situation;
+        assert!(s.epoch().is_some());
+        (s.local, s.cluster.system_identifier) = Default::default();
+        let own = Own {
+            inspection: &Inspection::default(),
+            created_here: false,
+            upstream: None,
+            reinit_kept: false,
+            epoch: 0,
+            stopped_here: false,
+            is_exit_repeated: false,
+        };
+        assess(&own, &s)
     };
-    assert!(!holds_lease(Purpose::Initialise, true, false));
-    assert!(holds_lease(Purpose::Initialise, false, false));
-    assert!(holds_lease(Purpose::Initialise, true, true));
-    assert!(holds_lease(Purpose::Lead, true, false));
+    assert_eq!(assessed(Purpose::Initialise, true), Assessment::Settled);
+    assert_eq!(assessed(Purpose::Initialise, false), Assessment::Creator);
+    assert_eq!(assessed(Purpose::Lead, true), Assessment::LeaderToPromote);
 }
 
 #[test]
 fn adopted_standby_names_remain_until_another_member_leads() {
     let mut leader = Leader::waiting_for_b();
-    assert!(leader.build(|_| {}).situation.sync.step.is_some(), "b has no daemon");
+    assert!(is_due(&leader.build(|_| {})), "b has no daemon");
 
     leader.builder.begin_adoption(true);
     let built = leader.build(|_| {});
-    assert!(built.situation.sync.step.is_none() && built.is_provisional);
+    assert!(built.situation.sync.step.is_some() && !is_due(&built) && built.is_provisional);
 
     leader.cluster.lease.as_mut().expect("a holds the lease").holder = 2;
     leader.build(|_| {});
     leader.cluster.lease.as_mut().expect("b holds the lease").holder = 1;
-    assert!(leader.build(|_| {}).situation.sync.step.is_some());
+    assert!(is_due(&leader.build(|_| {})));
 }
 
 #[test]
@@ -114,28 +126,23 @@ fn stop_request_waits_for_one_checkpoint() {
     assert!(!leader.build(|_| {}).is_provisional);
 
     let first = leader.build(request_stop);
-    assert!(!first.situation.requests.stop && first.is_provisional);
+    assert!(
+        first.situation.requests.stop && !first.situation.stop_is_due() && first.is_provisional
+    );
     let second = leader.build(request_stop);
-    assert_eq!((second.situation.requests.stop, second.checkpoint), (false, None));
+    assert_eq!((second.situation.stop_is_due(), second.checkpoint), (false, None));
 
     leader.preparation.end(first.checkpoint.expect("a checkpoint is due"), Outcome::Written);
-    assert!(leader.build(request_stop).situation.requests.stop);
+    assert!(leader.build(request_stop).situation.stop_is_due());
 }
 
 #[test]
-fn turn_in_rolling_restart_waits_for_its_own_preflight_check() {
+fn each_turn_in_rolling_restart_has_one_preflight_check() {
     let mut builder = SituationBuilder::default();
-    let review = |builder: &mut SituationBuilder, version, is_restart_requested| {
-        let mut built = Built::default();
-        built.situation.rollout.own_turn = Some(version);
-        built.situation.requests.restart = true;
-        builder.await_preflight(&mut built, is_restart_requested);
-        (built.situation.requests.restart, built.turn_to_check)
-    };
-    assert_eq!(review(&mut builder, 7, false), (false, Some(7)));
-    assert_eq!(review(&mut builder, 7, false), (false, None), "the check is running");
-    assert_eq!(review(&mut builder, 7, true), (true, None), "the operator requests a restart");
+    assert_eq!(builder.unchecked_turn(Some(7)), Some(7));
+    assert_eq!(builder.unchecked_turn(Some(7)), None, "the check is running");
     builder.permit_turn(7);
-    assert_eq!(review(&mut builder, 7, false), (true, None));
-    assert_eq!(review(&mut builder, 8, false), (false, Some(8)));
+    assert!(!builder.is_permitted(None) && !builder.is_permitted(Some(8)));
+    assert!(builder.is_permitted(Some(7)));
+    assert_eq!([7, 8].map(|turn| builder.unchecked_turn(Some(turn))), [None, Some(8)]);
 }

@@ -127,7 +127,7 @@ fn replay_past_switch_point_is_divergence() {
         let b = Facts { sql: Some(primary), ..facts(2, "b", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
         let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
-        (situation.timeline_behind_since, situation.timeline_diverged_from)
+        (situation.timeline_behind_since.map(u32::from), situation.timeline_diverged_from)
     };
     assert_eq!(found(500, None), (Some(2), None), "the replica may still stream");
     assert_eq!(found(501, None), (Some(2), Some(2)));
@@ -163,7 +163,9 @@ fn replica_ahead_of_rewound_leader_is_compared_again() {
         let remote = Some(Box::new(RemoteFacts::of_primary("771", remote_is_on)));
         let b = Facts { sql: on(4), remote, ..facts(2, "b", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
-        Situation::compute(sources(&led, (&dynamic, &settings), &heard)).timeline_behind_since
+        Situation::compute(sources(&led, (&dynamic, &settings), &heard))
+            .timeline_behind_since
+            .map(u32::from)
     };
     assert_eq!(
         (found(5), found(4)),
@@ -187,7 +189,7 @@ fn replica_on_timeline_that_both_sites_may_have_is_compared() {
         let b = Facts { sql, ..facts(2, "b", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
         let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
-        (situation.timeline_behind_since, situation.timeline_diverged_from)
+        (situation.timeline_behind_since.map(u32::from), situation.timeline_diverged_from)
     };
     assert_eq!(found(3, true), (Some(2), Some(2)));
     assert_eq!(found(3, false), (None, None), "the leader may still have this site's timeline");
@@ -246,7 +248,7 @@ fn replica_uses_own_slot_unless_slots_are_disabled() {
     let slot = |use_slots| seen(use_slots).upstream.expect("b is the leader").slot;
     assert_eq!((slot(None).as_deref(), slot(Some(false))), (Some("a"), None));
     let seen = seen(None);
-    assert_eq!((seen.cluster.config_version, seen.timeline_behind_since), (9, None));
+    assert_eq!((seen.cluster.config_version, seen.timeline_behind_since.map(u32::from)), (9, None));
 }
 
 /// If slots are disabled, the remote has no slot of that name, and PostgreSQL would not stream.

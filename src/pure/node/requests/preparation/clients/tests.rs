@@ -1,13 +1,16 @@
+use super::ClientDecision::{Cancel, Proceed, Wait};
 use super::SlotClient::{Absent, Connected, Disconnected};
-use super::Verdict::{Cancel, Proceed, Wait};
 use super::*;
 use crate::cluster::state::{ClusterState, FailoverRequest, Member};
 use crate::config::Dynamic;
+use crate::flow::planned_stop::Outcome;
+use crate::node::requests::preparation::tests::{States, due};
+use crate::node::requests::preparation::{self, StopPreparation};
 use crate::postgres::state::PgState;
 
 /// The leader a and the replica b, which has one gap.
 struct Fixture {
-    wait: ClientWait,
+    stop: StopPreparation,
     state: State,
     replica: Facts,
     is_hurried: bool,
@@ -19,10 +22,10 @@ impl Fixture {
         let mut replica = Facts { raft_id: 2, name, has_postgres: true, sql, ..Facts::default() };
         let gap = SlotGap { slot: "site".into(), bytes: 1, client };
         replica.slot_gaps.push(gap);
-        Fixture { wait: ClientWait::default(), state, replica, is_hurried: false }
+        Fixture { stop: StopPreparation::default(), state, replica, is_hurried: false }
     }
 
-    /// Returns the situation that the flows receive.
+    /// Returns the requests on which the flows act, if a checkpoint takes no time.
     fn review(&mut self, asked: &Situation, now: Millis) -> Situation {
         let members = [(2, Member { name: "b".into(), ..Member::default() })].into();
         let cluster = &ClusterState { members, ..ClusterState::default() };
@@ -30,8 +33,15 @@ impl Fixture {
         let (dynamic, reports) = (&Dynamic::from_value(None), &[&own, &self.replica]);
         let seen = Observation { own: 1, cluster, dynamic, reports, segment_bytes: 1, now };
         let mut s = asked.clone();
-        self.wait.review(&mut s, Some(self.state), &seen, self.is_hurried);
-        s
+        let (state, is_hurried) = (Some(self.state), self.is_hurried);
+        let member =
+            preparation::Member { state, observation: seen, is_hurried, is_in_service: true };
+        while let Some(number) =
+            self.stop.review(&mut s, &member, &mut States::default()).expect("written")
+        {
+            self.stop.end(number, Outcome::Written);
+        }
+        due(s, self.state)
     }
 }
 
@@ -51,7 +61,7 @@ fn request(leader: Option<&str>, candidate: Option<&str>) -> Situation {
 #[test]
 fn wait_depends_on_request_and_client_and_has_limit() {
     let (switchover, failover) = (request(Some("a"), Some("b")), request(None, Some("b")));
-    for (asked, client, verdicts) in [
+    for (asked, client, decisions) in [
         (&switchover, Connected, [Wait, Cancel]),
         (&switchover, Disconnected, [Wait, Cancel]),
         (&switchover, SlotClient::Member, [Wait, Proceed]),
@@ -64,14 +74,14 @@ fn wait_depends_on_request_and_client_and_has_limit() {
         for state in [State::Leading, State::StandbyLeading] {
             let mut fixture = Fixture::new(state, client);
             for now in [0, WAIT_MS - 1, WAIT_MS, WAIT_MS + 1] {
-                let verdict = verdicts[usize::from(now >= WAIT_MS)];
-                let passed = match verdict {
+                let decision = decisions[usize::from(now >= WAIT_MS)];
+                let passed = match decision {
                     Wait => serving(false),
                     Cancel => request(Some("a"), None),
                     Proceed => asked.clone(),
                 };
                 assert_eq!(fixture.review(asked, now), passed, "{client:?} {now}");
-                assert_eq!(fixture.wait.verdict(), Some(verdict));
+                assert_eq!(fixture.stop.clients.decision(), Some(decision));
             }
         }
     }
@@ -86,7 +96,7 @@ fn switchover_survives_overdue_schedule_and_missing_report() {
     let sql = fixture.replica.sql.take();
     assert_eq!(fixture.review(&overdue, 1), serving(false));
     fixture.replica.sql = sql;
-    assert_eq!((fixture.review(&overdue, 2), fixture.wait.verdict()), (due, None));
+    assert_eq!((fixture.review(&overdue, 2), fixture.stop.clients.decision()), (due, None));
 }
 
 #[test]
