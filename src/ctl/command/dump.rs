@@ -57,7 +57,7 @@ fn request(client: &Client, base: &str) -> Result<Value, Problem> {
     // A frozen daemon fails this request much sooner than the next one.
     client.get(base, "/liveness")?;
     let mut dump = client::parse(client.call("GET", base, "/dump?history", None, DUMP_WAIT)?)?;
-    // An earlier version ignores the parameter, and does not hide everything.
+    // A member that is refused for its version still responds, and may not hide everything.
     hide_private(&mut dump);
     Ok(dump)
 }

@@ -77,10 +77,6 @@ fn member_lines(name: &str, member: &MemberDetails) -> Vec<String> {
         .as_ref()
         .filter(|it| it.needs_operator || it.error.is_some() || lines.is_empty());
     lines.extend(diagnosis.into_iter().flat_map(|it| diagnosis_lines(name, it)));
-    // A daemon of an earlier version sends no diagnosis.
-    let failed =
-        member.build.iter().filter(|it| member.diagnosis.is_none() && !it.problem.is_empty());
-    lines.extend(failed.map(|it| format!("   Last error: {}", it.problem)));
     if lines.is_empty() {
         lines.extend(step.map(|step| format!(" {name}: {}", step.text())));
     }

@@ -1,7 +1,7 @@
 //! Node keys, whose possession is proved on every connection (SEC-10, SEC-11).
 //!
 //! Both ends sign the TLS channel binding (the exporter value), so a proof is valid only on that
-//! connection. TLS client authentication could do the same, but nodes of the previous version
+//! connection. TLS client authentication could do the same, but nodes of Surus 0.10.0
 //! refuse such a session, and a cluster is upgraded one node at a time.
 //!
 //! A node also proves its earlier keys, because a member that was offline during a key rotation

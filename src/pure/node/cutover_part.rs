@@ -24,7 +24,7 @@ pub struct Cue {
     /// The server to follow, once another member accepts writes.
     pub upstream: Option<Source>,
     pub assignment: Option<Box<Assignment>>,
-    /// Whether every member reads the entry that adds a switch to the history.
+    /// Whether a switch is added to the history. It is false only in old journal records.
     #[serde(default)]
     pub lists_switch: bool,
 }
@@ -70,9 +70,8 @@ impl Cue {
             let slot = situation.upstream.as_ref().and_then(|source| source.slot.clone());
             Some(Source { member: facts.name.clone(), host: at.host, port: at.port, slot })
         });
-        let (assignment, lists_switch) =
-            (Some(Box::new(assignment)), cluster.check_extended_cutovers().is_ok());
-        Cue { name: name.to_owned(), upstream, assignment, lists_switch, ..cue }
+        let assignment = Some(Box::new(assignment));
+        Cue { name: name.to_owned(), upstream, assignment, lists_switch: true, ..cue }
     }
 }
 

@@ -75,11 +75,6 @@ impl ClusterState {
         }
     }
 
-    /// Checks that a change of the cutover record may be extended.
-    pub(crate) fn check_extended_cutovers(&self) -> Result<(), Problem> {
-        self.check_member_versions([0, 6, 0])
-    }
-
     /// Returns true once a member has registered its key, which ends an upgrade from Surus 0.1.0.
     pub fn has_keys(&self) -> bool {
         !self.revoked.is_empty() || self.members.values().any(|member| member.key.is_some())
