@@ -96,15 +96,4 @@ impl LeaseEnd {
         let is_lapse = matches!(self.cause, Cause::Unreachable | Cause::NotRenewed);
         is_lapse && !self.observed.had_outage && !self.failed_to_recover()
     }
-
-    /// Returns true if an election could decide differently without the observations.
-    pub(crate) fn depends_on_observations(&self) -> bool {
-        let conclusions = |end: &LeaseEnd| {
-            let is_unbounded = end.observed.is_outdated && end.may_be_ahead();
-            let of_server = (end.wins_tie(), end.failed_to_recover(), end.observed.was_down);
-            (end.last_position(), end.is_planned(), is_unbounded, of_server)
-        };
-        let unobserved = LeaseEnd { observed: Observations::default(), ..self.clone() };
-        conclusions(self) != conclusions(&unobserved)
-    }
 }

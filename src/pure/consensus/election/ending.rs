@@ -75,11 +75,8 @@ impl Ending {
     }
 }
 
-/// Returns the entry to propose for `command`. If the command ends a lease, the entry includes the
-/// record of that end, so that the election has this member's observations after a restart (P2).
-///
-/// The first record prevents a downgrade, so it waits for an end that the command alone does not
-/// describe. A switchover, a clean stop and the failover of an unreachable primary need none.
+/// Returns the command to propose for `command`. If it ends the current lease, the result includes
+/// the record of that end. The election then has this member's observations after a restart (P2).
 pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Command {
     if let Command::Release { reason, shutdown, .. } = &mut command
         && matches!(Reason::decode(reason).cause, Cause::StartFailed | Cause::Failover)
@@ -87,14 +84,13 @@ pub fn with_record(ctx: &Context, seen: &LeaderSeen, mut command: Command) -> Co
         // The shutdown checkpoint in reverted data is not the end of what the primary wrote.
         shutdown.take_if(|it| Some((it.timeline, it.optime)) < seen.observations(ctx).position);
     }
-    let end = lease_history::of_command(ctx.cluster, &command);
-    let end = end.map(|end| LeaseEnd { observed: seen.observations(ctx), ..end });
-    let has_records = ctx.cluster.lease_end.is_some();
-    let may_record = ctx.cluster.leader().is_some();
-    match end.filter(|end| (has_records || end.depends_on_observations()) && may_record) {
-        Some(end) => Command::EndLease { command: Box::new(command), end },
-        None => command,
+    let Some(mut end) = lease_history::of_command(ctx.cluster, &command) else { return command };
+    // The WAL of an unfinished bootstrap, or of a holder that a recovery has excluded, must not
+    // constrain the next election.
+    if ctx.cluster.leader().is_some() {
+        end.observed = seen.observations(ctx);
     }
+    Command::EndLease { command: Box::new(command), end }
 }
 
 /// Adds the explanation to a command that the arbiter is about to propose.

@@ -87,19 +87,30 @@ fn restart_gives_no_second_timeout_to_primary_that_failed_to_recover() {
     assert_eq!(compacted(case).wait_s(), Some(0));
 }
 
+/// A cluster that was upgraded while it was stopped has its old versions, and may have no keys.
 #[test]
-fn first_record_waits_for_need() {
-    let after =
-        |command| restarted_after(led(absent(), &[primary_at(900)]), command).example.cluster;
-    let (stop, failure) =
-        (release(4, Cause::DaemonStopped, Some(948)), release(4, Cause::DiskFull, None));
-    assert_eq!(after(stop.clone()).feature_level(), "0.2.0");
-    assert_eq!(after(expiry(900)).feature_level(), "0.2.0");
-    let mut recorded = absent();
-    recorded.example.cluster = after(failure);
-    assert_eq!(recorded.example.cluster.feature_level(), "0.7.0");
-    let next = led(recorded, &[]);
-    assert!(matches!(with_record(&next.example.at(0), &next.seen, stop), Command::EndLease { .. }));
+fn every_end_is_recorded_whatever_the_recorded_versions() {
+    for version in ["0.1.0", "0.2.0", "0.10.0"] {
+        for command in [release(4, Cause::DaemonStopped, Some(948)), expiry(900)] {
+            let mut case = led(absent(), &[primary_at(900)]);
+            for member in case.example.cluster.members.values_mut() {
+                (member.version, member.key) = (version.into(), None);
+            }
+            let entry = with_record(&case.example.at(0), &case.seen, command);
+            let cluster = &mut case.example.cluster;
+            assert_eq!(cluster.check_command_supported(&entry), Ok(()), "{version}");
+            assert_eq!(cluster.apply_of(2, 9, entry), Outcome::Done, "{version}");
+            assert_eq!(cluster.lease_end.as_ref().map(|end| end.epoch), Some(4), "{version}");
+        }
+    }
+}
+
+#[test]
+fn record_of_an_unfinished_bootstrap_has_no_observations() {
+    let mut case = led(absent(), &[primary_at(900)]);
+    case.example.cluster.lease = Some(Lease::new(2, 4, 6_000, Purpose::Initialise));
+    let end = restarted_after(case, expiry(900)).example.cluster.lease_end;
+    assert_eq!(end.map(|end| end.observed), Some(Default::default()));
 }
 
 #[test]
