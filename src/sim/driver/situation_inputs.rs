@@ -6,6 +6,8 @@
 use jiff::Timestamp;
 
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::contradiction::Contradictions;
+use surus_pure::cluster::facts::slot_gap::SlotGap;
 use surus_pure::cluster::facts::{BuildProgress, Facts, Phase, RemoteFacts};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::state::CopyId;
@@ -73,6 +75,8 @@ struct RelevantFacts<'a> {
     state: PgState,
     phase: Phase,
     tags: &'a Tags,
+    contradictions: &'a Contradictions,
+    slot_gaps: &'a [SlotGap],
     step: Option<Step>,
     build: Option<&'a BuildProgress>,
     remote: Option<&'a RemoteFacts>,
@@ -109,6 +113,8 @@ impl RelevantFacts<'_> {
             state: facts.state,
             phase: facts.phase,
             tags: &facts.tags,
+            contradictions: &facts.contradictions,
+            slot_gaps: &facts.slot_gaps,
             step: facts.step.map(|it| it.step),
             build: facts.build.as_deref(),
             remote: facts.remote.as_deref(),
@@ -124,4 +130,20 @@ pub struct IdleSituation {
     /// The inputs from which the situation was computed.
     pub basis: Basis,
     pub situation: Situation,
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::plan::Plan;
+    use crate::runner::run::run;
+
+    /// In these runs, a member is found to be unfit while the other inputs stay the same. A debug
+    /// build checks every situation that it reuses.
+    #[test]
+    fn situation_is_recomputed_when_a_member_becomes_unfit() {
+        for seed in [65, 109, 357] {
+            let plan = Plan::generate(seed).with_extras(&[]);
+            run(plan, false).unwrap_or_else(|failure| panic!("{failure}"));
+        }
+    }
 }
