@@ -159,12 +159,14 @@ impl Moment {
 
 /// Returns the error without its source excerpt, such as `line 3 column 23: unknown variant …`.
 fn first_line(error: &serde_saphyr::Error) -> String {
+    let needs_keys = "expected keys with values, written as {key: value}";
     let clearer = [
         (
             "cannot deserialize null into string; use Option<String>",
             "the value is empty, but must be a string",
         ),
-        ("expected mapping start", "expected keys with values, written as {key: value}"),
+        ("expected mapping start", needs_keys),
+        ("invalid type: unit variant, expected struct variant", needs_keys),
         ("invalid u64", "expected a whole number without a unit"),
     ];
     let text = clearer.iter().fold(error.to_string(), |text, (old, new)| text.replace(old, new));

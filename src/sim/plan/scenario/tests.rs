@@ -119,7 +119,7 @@ fn error_for_a_wrong_name_lists_the_right_ones() {
         (fails("n0", "standby.replicating"), "standby has no steps"),
         (fails("all", "bootstrap.creating"), "use any, leader, arbiter"),
         (fails("n3", "bootstrap.creating"), "n0 to n2"),
-        ("fault: {hang_step: {target: n0, state: x}}".into(), "target, step, count, ms"),
+        ("fault: {hang_step: {target: n0, state: x}}".into(), "`target`, `step`, `count`, `ms`"),
         ("fault: fail_step".into(), "written as {key: value}"),
         ("fault: {pause: {ms: 30s}}".into(), "a whole number without a unit"),
         ("fault: {fail_steps: {}}".into(), "exceed_limits, fail_operations, fail_step"),
