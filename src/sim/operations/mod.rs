@@ -211,7 +211,7 @@ fn perform(world: &mut World, at: usize, work: &mut Work, operation: Operation) 
         Operation::Propose { command } => propose::propose(world, at, work, command),
         Operation::GiveUpVote => propose::give_up_vote(host, work, ctx),
         Operation::AwaitReceived { member, timeline, lsn } => {
-            propose::await_received_from_live(host, member.as_deref(), (timeline, lsn), ctx)
+            propose::await_received(host, member.as_deref(), (timeline, lsn), ctx)
         }
         Operation::AwaitReady { member, checkpoint } => {
             propose::await_ready(host, work, (member.as_deref(), checkpoint), ctx)

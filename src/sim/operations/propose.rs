@@ -57,26 +57,21 @@ pub fn await_ready(
     }
 }
 
-pub fn await_received(host: &Host, member: Option<&str>, end: (u32, Lsn)) -> Progress {
-    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
-    let report = |id: &RaftId| daemon.core.received_facts().get(id).map(|report| &*report.facts);
-    match receiver(daemon.core.cluster(), report, member, end) {
-        Some(by) => Done(Report::Received { by: by.to_owned() }),
-        None => Again(100),
-    }
-}
-
-/// Like [`await_received`], but fails as soon as the report of `member` has expired.
-pub(super) fn await_received_from_live(
+/// Waits until `member`, or any member, has the WAL up to `end`. Fails as soon as the report of
+/// `member` has expired.
+pub(super) fn await_received(
     host: &Host,
     member: Option<&str>,
     end: (u32, Lsn),
     ctx: &Context,
 ) -> Progress {
-    let reports = host.daemon.as_ref().map(|daemon| daemon.core.reports(host.local(ctx)));
-    let is_lost = reports.zip(member).is_some_and(|(reports, name)| reports.named(name).is_none());
-    match await_received(host, member, end) {
-        Again(_) if is_lost => Progress::failed("the candidate does not respond"),
-        progress => progress,
+    let Some(daemon) = &host.daemon else { return Progress::failed("the daemon is not running") };
+    let report = |id: &RaftId| daemon.core.received_facts().get(id).map(|report| &*report.facts);
+    let reports = daemon.core.reports(host.local(ctx));
+    let is_lost = member.is_some_and(|name| reports.named(name).is_none());
+    match receiver(daemon.core.cluster(), report, member, end) {
+        Some(by) => Done(Report::Received { by: by.to_owned() }),
+        None if is_lost => Progress::failed("the candidate does not respond"),
+        None => Again(100),
     }
 }

@@ -139,7 +139,7 @@ pub fn verify_copy(host: &mut Host, ctx: &mut Context) -> Progress {
     }
 }
 
-pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
+fn watch_replay(host: &Host, ctx: &Context) -> Progress {
     match &host.postgres.server {
         None => Progress::failed("PostgreSQL exited unexpectedly"),
         // A primary does not stream, so there is nothing to wait for.
@@ -153,7 +153,7 @@ pub fn watch_replay(host: &Host, ctx: &Context) -> Progress {
     }
 }
 
-/// Like [`watch_replay`], but fails once a stalled copy proves to have diverged from its upstream.
+/// Waits until a new replica has caught up. Fails once a stalled copy proves to have diverged.
 pub(super) fn await_replay(world: &mut World, at: usize, work: &mut Work) -> Progress {
     let progress = watch_replay(&world.hosts[at], &world.ctx);
     let found = matches!(progress, Again(_)).then(|| stalled_by_divergence(world, at, work));
