@@ -28,7 +28,7 @@ use surus_pure::consensus::io::Outbox;
 use surus_pure::consensus::peers::gossip::Gossip;
 use surus_pure::flow::node::{Event, Node};
 use surus_pure::machine::{Input, Machine, Record};
-use surus_pure::node::situation::{OperatorRequests, Situation, Sources};
+use surus_pure::node::situation::{OperatorRequests, Situation, Sources, compute};
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::sync_standby_names;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -107,7 +107,7 @@ impl SyncModel {
         let leader = world.look.leader();
         let [b, c] = [0, 1].map(|at| standby_facts(at, &world.look.standbys[at]));
         let reports = BTreeMap::from([(1, &leader), (2, &b), (3, &c)]);
-        Situation::compute(Sources {
+        compute(Sources {
             own: 1,
             copy: 3,
             cluster: world.log.head(),
@@ -123,6 +123,7 @@ impl SyncModel {
             data_is_gone: false,
             data_is_back: false,
             guard: Some((EPOCH, 9_000)),
+            is_suspended: false,
             now: 0,
             wall_clock: Timestamp::UNIX_EPOCH,
             another_can_lead: true,

@@ -488,7 +488,7 @@ fn standby_leader_copies_from_remote_primary() {
             Event::TopologyChanged { leader, upstream, offers, .. } => {
                 (leader, upstream.is_some(), offers.len())
             }
-            Event::Cancel => panic!("unexpected cancel event"),
+            other => panic!("unexpected event {other:?}"),
         }
     };
     assert_eq!(topology(Some("r")), (Some(String::new()), true, 1));

@@ -1,7 +1,7 @@
 //! The situation of this node in the cluster: the level-triggered input that every flow receives
 //! repeatedly.
 //!
-//! [`Situation::compute`] assembles it from the replicated state, the live lease and the facts that
+//! [`compute`] assembles it from the replicated state, the live lease and the facts that
 //! the members have sent. It makes no decisions. The drivers obtain it from [`builder`], which
 //! adds what a request or a step must wait for.
 use std::collections::BTreeMap;
@@ -338,6 +338,8 @@ pub struct Sources<'a> {
     pub data_is_back: bool,
     /// The lease epoch and deadline of the armed guard, or `None` if no guard is armed.
     pub guard: Option<(u64, Millis)>,
+    /// Whether the guard has suspended PostgreSQL.
+    pub is_suspended: bool,
     /// This host's clock (CLOCK_BOOTTIME, in ms), against which deadlines are measured.
     pub now: Millis,
     /// The wall clock, against which the operator's schedules are measured.
@@ -362,9 +364,9 @@ impl Sources<'_> {
     /// Returns the lease epoch of an armed guard whose deadline has not passed, or that has
     /// suspended the server. A later lease supersedes it, because a guard left over from a pause has
     /// no deadline.
-    fn guarded(&self, is_suspended: bool) -> Option<u64> {
+    fn guarded(&self) -> Option<u64> {
         let is_current = |(epoch, deadline): &(u64, Millis)| {
-            (self.now < *deadline || is_suspended) && *epoch >= self.cluster.epoch
+            (self.now < *deadline || self.is_suspended) && *epoch >= self.cluster.epoch
         };
         self.guard.filter(is_current).map(|(epoch, _)| epoch)
     }

@@ -72,8 +72,8 @@ pub(super) fn dynamic<'a>(core: &'a Consensus, ctx: &'a Context) -> &'a Dynamic 
     if core.cluster().config.is_some() { core.dynamic() } else { &ctx.first_config }
 }
 
-/// Returns this node's situation for the current inputs `basis`, without the memory of the builder. It serves
-/// only to check that [`Basis`] contains all inputs.
+/// Returns this node's situation for the current inputs `basis`, without the memory of the builder.
+/// It serves only to check that [`Basis`] contains all inputs.
 pub(super) fn unrestricted(
     host: &Host,
     daemon: &Daemon,
@@ -81,8 +81,7 @@ pub(super) fn unrestricted(
     basis: &Basis,
 ) -> Situation {
     let heard = heard(basis);
-    let sources = sources(&daemon.core, &Readings::of(host, ctx), ctx, basis, &heard);
-    compute(sources, host.guard_has_suspended(ctx))
+    compute(sources(&daemon.core, &Readings::of(host, ctx), ctx, basis, &heard))
 }
 
 /// Builds this node's situation for the current inputs `basis`, and starts the work that it waits
@@ -105,7 +104,7 @@ pub(super) fn build(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option
 
 fn run_builder(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Built> {
     let (readings, heard) = (Readings::of(host, ctx), heard(basis));
-    let (is_suspended, polls) = (host.guard_has_suspended(ctx), host.polls.sequence);
+    let polls = host.polls.sequence;
     let mut pending = Pending::new(host);
     let daemon = host.daemon.as_mut().filter(|daemon| daemon.journal_error.is_none())?;
     let is_node_flow = daemon.flows.first().is_some_and(|it| it.frame.cutover().is_none());
@@ -113,7 +112,6 @@ fn run_builder(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Buil
     let reports = Vec::from_iter(daemon.core.reports(readings.now).all());
     let inputs = Inputs {
         sources: sources(&daemon.core, &readings, ctx, basis, &heard),
-        is_suspended,
         // Simulated data has no configuration files, so nothing can prevent its adoption.
         has_adoption_obstacle: false,
         delayed_sync_step: daemon.retries.sync.delayed_step(readings.now),
@@ -136,12 +134,13 @@ struct Readings {
     now: Millis,
     /// The lease epoch and deadline of the armed guard.
     guard: Option<(u64, Millis)>,
+    is_suspended: bool,
 }
 
 impl Readings {
     fn of(host: &Host, ctx: &Context) -> Readings {
         let guard = host.guard.process.as_ref().map(|guard| (guard.epoch, guard.page.deadline()));
-        Readings { now: host.local(ctx), guard }
+        Readings { now: host.local(ctx), guard, is_suspended: host.guard_has_suspended(ctx) }
     }
 }
 
@@ -172,6 +171,7 @@ fn sources<'a>(
         data_is_gone: basis.data_is_gone,
         data_is_back: basis.data_is_back,
         guard: readings.guard,
+        is_suspended: readings.is_suspended,
         now: readings.now,
         wall_clock: wall_clock(ctx.now),
         another_can_lead: basis.another_can_lead,

@@ -6,7 +6,7 @@ use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
 use surus_pure::config::{Dynamic, Tags};
-use surus_pure::node::situation::{OperatorRequests, Situation, Sources};
+use surus_pure::node::situation::{OperatorRequests, Situation, Sources, compute};
 use surus_pure::operation::OfferKind;
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -50,7 +50,7 @@ fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
         ..ClusterState::default()
     };
     let reports: BTreeMap<u64, &Facts> = facts.iter().map(|f| (f.raft_id, f)).collect();
-    let situation = Situation::compute(Sources {
+    let situation = compute(Sources {
         own: id(own),
         copy: 0,
         cluster: &cluster,
@@ -66,6 +66,7 @@ fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
         data_is_gone: false,
         data_is_back: false,
         guard: None,
+        is_suspended: false,
         now: 0,
         wall_clock: Default::default(),
         another_can_lead: false,

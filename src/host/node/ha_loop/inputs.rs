@@ -46,7 +46,6 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
     let is_node_flow = context.flows.borrow().cutover().is_none();
     let now = clock::now();
     // The order of the reads matters: the clock, the suspension, and then the guard's deadline.
-    let is_suspended = context.guarding.has_suspended();
     let sources = sources(context, &view, &dynamic, &settings, &heard, now);
 
     let mut ledger = Ledger { context, written: Vec::new() };
@@ -54,7 +53,6 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
         let seen = &mut *context.seen.borrow_mut();
         let inputs = Inputs {
             sources,
-            is_suspended,
             has_adoption_obstacle: seen.adoption.obstacle().is_some(),
             delayed_sync_step: context.flows.borrow().retries.sync.delayed_step(now),
             polls: seen.server.looks,
@@ -118,6 +116,7 @@ fn sources<'a>(
         data_is_gone: seen.server.data_is_gone,
         data_is_back: seen.server.data_is_back,
         guard: context.guarding.process.borrow().as_ref().and_then(|guard| guard.armed()),
+        is_suspended: context.guarding.has_suspended(),
         now,
         wall_clock: Timestamp::now(),
         another_can_lead: view.another_can_lead,

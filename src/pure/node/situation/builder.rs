@@ -20,8 +20,6 @@ use crate::node::requests::preparation::{Member, StopPreparation};
 /// Everything that a driver observes for one situation.
 pub struct Inputs<'a> {
     pub sources: Sources<'a>,
-    /// Whether the guard has suspended PostgreSQL.
-    pub is_suspended: bool,
     /// Whether the cluster cannot start from this node's existing data yet.
     pub has_adoption_obstacle: bool,
     /// The step for the synchronous set that has failed and must not be repeated yet.
@@ -82,7 +80,7 @@ impl SituationBuilder {
         let Sources { own, cluster, dynamic, now, .. } = inputs.sources;
         let members: Vec<&Facts> = inputs.sources.heard.values().copied().collect();
         let silent = inputs.sources.silent.clone();
-        let situation = compute(inputs.sources, inputs.is_suspended);
+        let situation = compute(inputs.sources);
         let mut built = Built { situation, ..Built::default() };
 
         built.situation.cluster.adoption_is_blocked = inputs.has_adoption_obstacle;

@@ -21,22 +21,14 @@ use crate::node::wipe_check::{ON_DIVERGED_TIMELINES, ON_REWIND_FAILURE, is_permi
 use crate::operation::RejoinRules;
 use crate::operation::{BUILT_IN_DELTA, Method};
 
-impl Situation {
-    /// Calls [`compute`] for a server that is not suspended.
-    pub fn compute(s: Sources) -> Situation {
-        compute(s, false)
-    }
-}
-
-/// Returns the situation that these sources describe. `is_suspended` is true if the guard has
-/// suspended PostgreSQL.
-pub fn compute(s: Sources, is_suspended: bool) -> Situation {
+/// Returns the situation that these sources describe.
+pub fn compute(s: Sources) -> Situation {
     // Expired reports are replaced here, so that no rule below can use their contents.
     let expired = expired_reports(&s);
     let mut heard = s.heard.clone();
     heard.extend(expired.iter().map(|(id, facts)| (*id, facts)));
     let s = Sources { heard: &heard, ..s };
-    let guarded = s.guarded(is_suspended);
+    let guarded = s.guarded();
     let lease = lease_status(&s, guarded);
     let own = s.heard.get(&s.own).copied();
     let standby = standby_status(&s, own);

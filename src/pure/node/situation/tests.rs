@@ -63,7 +63,7 @@ fn seen_by(
         remove_data_directory_on_diverged_timelines: Some(remove_on_diverged_timelines),
         ..PostgresSettings::default()
     };
-    Situation::compute(sources(cluster, (&cluster.dynamic(), &settings), &heard))
+    compute(sources(cluster, (&cluster.dynamic(), &settings), &heard))
 }
 
 /// Returns the sources of node a's situation.
@@ -88,6 +88,7 @@ pub(super) fn sources<'a>(
         data_is_gone: false,
         data_is_back: false,
         guard: None,
+        is_suspended: false,
         now: 0,
         wall_clock: Timestamp::UNIX_EPOCH,
         another_can_lead: false,
@@ -141,7 +142,7 @@ fn pause_continues_while_waiting_for_lost_leader() {
     let ends = |silent: &[RaftId], disconnected: &[RaftId]| {
         let (silent, disconnected) = (silent.to_vec(), disconnected.to_vec());
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
-        Situation::compute(Sources { silent, disconnected, ..sources }).policy.pause_ends
+        compute(Sources { silent, disconnected, ..sources }).policy.pause_ends
     };
     assert!(ends(&[], &[]) && ends(&[3], &[3]), "the leader is reachable");
     assert!(!ends(&[2], &[]) && !ends(&[], &[2]));
@@ -166,7 +167,7 @@ fn data_is_removed_only_if_key_permits() {
     let removes = |settings: &PostgresSettings| {
         let (cluster, own) = (cluster(json!({}), Some(2)), facts(1, "a", json!({})));
         let (dynamic, heard) = (cluster.dynamic(), BTreeMap::from([(1, &own)]));
-        let seen = Situation::compute(sources(&cluster, (&dynamic, settings), &heard));
+        let seen = compute(sources(&cluster, (&dynamic, settings), &heard));
         let rules = seen.policy.rejoin;
         (rules.remove_on_rewind_failure, rules.remove_on_diverged_timelines)
     };
@@ -241,7 +242,7 @@ fn switchover_candidate_must_be_acceptable_to_arbiter() {
         let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
         let disconnected = disconnected.to_vec();
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
-        let situation = Situation::compute(Sources { disconnected, ..sources });
+        let situation = compute(Sources { disconnected, ..sources });
         situation.hand_over.expect("the switchover is due").candidate
     };
     let candidate_for = |named: bool, disconnected: &[RaftId], modify: Modifier| {
@@ -274,7 +275,7 @@ fn hand_over_in(cluster: &ClusterState) -> Option<HandOver> {
     }
     let heard = BTreeMap::from([(1, &own), (2, &b)]);
     let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
-    Situation::compute(sources(cluster, (&dynamic, &settings), &heard)).hand_over
+    compute(sources(cluster, (&dynamic, &settings), &heard)).hand_over
 }
 
 /// The request was made while c was the leader, and was committed after a had taken over.
@@ -345,7 +346,7 @@ fn guard_without_deadline_is_superseded_by_later_lease() {
     let guarded = |epoch: u64| {
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
         let guard = Some((epoch, crate::cluster::NEVER));
-        Situation::compute(Sources { guard, ..sources }).local.guarded
+        compute(Sources { guard, ..sources }).local.guarded
     };
     assert!(!guarded(3) && guarded(4) && guarded(5), "the Raft log is at epoch 4");
 }
@@ -356,7 +357,7 @@ fn server_of(own: &Facts) -> LocalServer {
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let b = facts(2, "b", json!({}));
     let heard = BTreeMap::from([(1, own), (2, &b)]);
-    Situation::compute(sources(&led, (&dynamic, &settings), &heard)).local
+    compute(sources(&led, (&dynamic, &settings), &heard)).local
 }
 
 #[test]
@@ -397,7 +398,7 @@ fn reinitialize_waits_until_leader_accepts_writes() {
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
         let requests = OperatorRequests { reinitialize: true, ..OperatorRequests::default() };
         let sources = sources(&led, (&dynamic, &settings), &heard);
-        Situation::compute(Sources { requests, ..sources }).requests.reinitialize
+        compute(Sources { requests, ..sources }).requests.reinitialize
     };
     assert!(is_requested(false) && !is_requested(true));
 }
@@ -410,7 +411,7 @@ fn lease_is_own_only_before_deadline() {
     let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
     let lease = |live_epoch, guard: Option<(u64, Millis)>| {
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
-        Situation::compute(Sources { live_epoch, guard, now: 50, ..sources }).lease
+        compute(Sources { live_epoch, guard, now: 50, ..sources }).lease
     };
     let ours = LeaseStatus::Mine { epoch: 4, creates: false };
     assert_eq!((lease(Some(4), None), lease(Some(4), Some((4, 99)))), (ours.clone(), ours.clone()));
@@ -429,7 +430,7 @@ fn unconfirmed_lease_in_log_is_awaited() {
         let cluster = cluster(json!({}), holder);
         let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
         let sources = sources(&cluster, (&dynamic, &settings), &heard);
-        Situation::compute(Sources { live_epoch, ..sources }).cluster.lease_is_awaited
+        compute(Sources { live_epoch, ..sources }).cluster.lease_is_awaited
     };
     assert!(is_awaited(Some(1), None) && !is_awaited(Some(1), Some(4)));
     assert!(!is_awaited(Some(2), None) && !is_awaited(None, None));
@@ -492,7 +493,7 @@ fn only_writable_leader_changes_synchronous_set() {
         let own = Facts { sql: Some(sql), ..facts(1, "a", json!({})) };
         let heard = BTreeMap::from([(1, &own)]);
         let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
-        let sync = Situation::compute(sources(&cluster, (&dynamic, &settings), &heard)).sync;
+        let sync = compute(sources(&cluster, (&dynamic, &settings), &heard)).sync;
         (sync.step.is_some(), sync.barrier.is_some())
     };
     assert_eq!((step(1, false, "b"), step(1, false, "")), ((true, true), (true, false)));
@@ -521,7 +522,7 @@ fn standby_leader_lacking_acknowledged_wal_hands_over() {
         let (own, b) = (at(1, "a", own_at), at(2, "b", other_at));
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
         let (dynamic, settings) = (cluster.dynamic(), PostgresSettings::default());
-        let situation = Situation::compute(sources(&cluster, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&cluster, (&dynamic, &settings), &heard));
         situation.hand_over.and_then(|hand_over| hand_over.candidate)
     };
     assert_eq!(candidate_for(99, 100, false).as_deref(), Some("b"));
@@ -539,7 +540,7 @@ fn pre_promote_setting_is_included_in_situation() {
         let pre_promote = script.map(str::to_owned);
         let settings = PostgresSettings { pre_promote, ..PostgresSettings::default() };
         let dynamic = led.dynamic();
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         situation.policy.pre_promote
     };
     assert!(is_known(Some("fence")) && !is_known(None));

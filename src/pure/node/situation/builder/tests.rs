@@ -62,7 +62,6 @@ impl Leader {
         };
         let mut inputs = Inputs {
             sources: sources(&self.cluster, (&dynamic, &settings), &heard),
-            is_suspended: false,
             has_adoption_obstacle: false,
             delayed_sync_step: None,
             polls: PollSequence::default(),

@@ -29,7 +29,7 @@ fn silent_replicatefrom_falls_back_to_leader() {
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let follows = |silent: Vec<RaftId>| {
         let sources = Sources { silent, ..sources(&led, (&dynamic, &settings), &heard) };
-        let situation = Situation::compute(sources);
+        let situation = compute(sources);
         (situation.upstream.map(|source| source.member), situation.clone_offers.len())
     };
     assert_eq!(follows(Vec::new()), (Some(String::from("c")), 2));
@@ -47,7 +47,7 @@ fn silent_replicatefrom_is_kept_during_rewind() {
     let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
     let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
     let sources = Sources { silent: vec![3], ..sources(&led, (&dynamic, &settings), &heard) };
-    assert_eq!(Situation::compute(sources).upstream.map(|it| it.member).as_deref(), Some("c"));
+    assert_eq!(compute(sources).upstream.map(|it| it.member).as_deref(), Some("c"));
 }
 
 /// During a pause, the member from which another member streams may be promoted outside Surus.
@@ -60,7 +60,7 @@ fn manually_promoted_replicatefrom_falls_back_to_leader() {
     for (sql, follows) in [(Some(SqlFacts::default()), "b"), (None, "c")] {
         let c = Facts { sql, ..facts(3, "c", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         assert_eq!(situation.upstream.map(|source| source.member).as_deref(), Some(follows));
     }
 }
@@ -75,7 +75,7 @@ fn replicatefrom_cycle_falls_back_to_leader() {
         let tags = json!({"replicatefrom": theirs});
         let (b, c) = (facts(2, "b", json!({"replicatefrom": "a"})), facts(3, "c", tags));
         let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         assert_eq!(situation.upstream.map(|source| source.member).as_deref(), Some(follows));
     }
 }
@@ -126,7 +126,7 @@ fn replay_past_switch_point_is_divergence() {
         let own = Facts { sql: Some(standby), ..facts(1, "a", json!({})) };
         let b = Facts { sql: Some(primary), ..facts(2, "b", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         (situation.timeline_behind_since.map(u32::from), situation.timeline_diverged_from)
     };
     assert_eq!(found(500, None), (Some(2), None), "the replica may still stream");
@@ -147,7 +147,7 @@ fn replica_on_skipped_timeline_is_compared_again() {
             SqlFacts { in_recovery: true, timeline, replay_lsn: Lsn(500), ..SqlFacts::default() };
         let own = Facts { sql: Some(sql), ..facts(1, "a", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
-        Situation::compute(sources(&led, (&dynamic, &settings), &heard)).timeline_diverged_from
+        compute(sources(&led, (&dynamic, &settings), &heard)).timeline_diverged_from
     };
     assert_eq!([1, 2, 3].map(found), [None, Some(3), None]);
 }
@@ -163,9 +163,7 @@ fn replica_ahead_of_rewound_leader_is_compared_again() {
         let remote = Some(Box::new(RemoteFacts::of_primary("771", remote_is_on)));
         let b = Facts { sql: on(4), remote, ..facts(2, "b", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
-        Situation::compute(sources(&led, (&dynamic, &settings), &heard))
-            .timeline_behind_since
-            .map(u32::from)
+        compute(sources(&led, (&dynamic, &settings), &heard)).timeline_behind_since.map(u32::from)
     };
     assert_eq!(
         (found(5), found(4)),
@@ -188,7 +186,7 @@ fn replica_on_timeline_that_both_sites_may_have_is_compared() {
         let sql = Some(SqlFacts { replication_state, ..sql });
         let b = Facts { sql, ..facts(2, "b", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         (situation.timeline_behind_since.map(u32::from), situation.timeline_diverged_from)
     };
     assert_eq!(found(3, true), (Some(2), Some(2)));
@@ -205,7 +203,7 @@ fn running_replicas_are_offered_after_leader() {
     let offered = |state: PgState| {
         let c = Facts { state, ..facts(3, "c", json!({})) };
         let heard = BTreeMap::from([(1, &own), (2, &b), (3, &c)]);
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         situation.clone_offers.into_iter().map(|o| o.source.member).collect::<Vec<_>>()
     };
     assert_eq!(offered(PgState::Running), ["b", "c"]);
@@ -226,7 +224,7 @@ fn less_loaded_member_is_preferred_as_source() {
         });
         all[3].state = PgState::Stopped;
         let heard = all.iter().map(|facts| (facts.raft_id, facts)).collect();
-        let situation = Situation::compute(sources(&cluster, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&cluster, (&dynamic, &settings), &heard));
         situation.clone_offers[0].source.member.clone()
     };
     assert_eq!(
@@ -243,7 +241,7 @@ fn replica_uses_own_slot_unless_slots_are_disabled() {
     let heard = BTreeMap::from([(1, &own), (2, &b)]);
     let seen = |use_slots| {
         let settings = PostgresSettings { use_slots, ..PostgresSettings::default() };
-        Situation::compute(sources(&led, (&led.dynamic(), &settings), &heard))
+        compute(sources(&led, (&led.dynamic(), &settings), &heard))
     };
     let slot = |use_slots| seen(use_slots).upstream.expect("b is the leader").slot;
     assert_eq!((slot(None).as_deref(), slot(Some(false))), (Some("a"), None));
@@ -260,7 +258,7 @@ fn standby_leader_uses_slot_unless_slots_are_disabled() {
     let heard = BTreeMap::from([(1, &own)]);
     let slot = |use_slots| {
         let settings = PostgresSettings { use_slots, ..PostgresSettings::default() };
-        let seen = Situation::compute(sources(&led, (&led.dynamic(), &settings), &heard));
+        let seen = compute(sources(&led, (&led.dynamic(), &settings), &heard));
         seen.standby.remote.and_then(|remote| remote.source).expect("the remote is followed").slot
     };
     assert_eq!((slot(None).as_deref(), slot(Some(false))), (Some("site"), None));
@@ -276,7 +274,7 @@ fn upstream_in_pause(servers: [Option<SqlFacts>; 3], restart: bool) -> Option<(S
     let heard = reports.iter().map(|facts| (facts.raft_id, facts)).collect();
     let mut sources = sources(&paused, (&dynamic, &settings), &heard);
     sources.requests.restart = restart;
-    Situation::compute(sources).upstream.map(|source| (source.member, source.slot.is_some()))
+    compute(sources).upstream.map(|source| (source.member, source.slot.is_some()))
 }
 
 /// The synchronous commits of the real primary would otherwise wait indefinitely.
@@ -317,7 +315,7 @@ fn source_in_own_site_is_preferred() {
         }
         let heard = all.iter().map(|facts| (facts.raft_id, facts)).collect();
         let (dynamic, settings) = (led.dynamic(), PostgresSettings::default());
-        let situation = Situation::compute(sources(&led, (&dynamic, &settings), &heard));
+        let situation = compute(sources(&led, (&dynamic, &settings), &heard));
         situation.clone_offers[0].source.member.clone()
     };
     assert_eq!([first(["x", "x", "x"]), first(["x", "y", "x"])], ["c", "c"]);
