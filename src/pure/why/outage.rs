@@ -7,7 +7,7 @@ use super::wait;
 use crate::cluster::RaftId;
 use crate::cluster::facts::candidacy::is_deadlocked;
 use crate::cluster::facts::{DataDirectory, Facts};
-use crate::cluster::failover::eligibility::{Candidate, Ineligible, lost_wal_rule};
+use crate::cluster::failover::eligibility::{Candidate, Ineligible};
 use crate::cluster::standby_cluster::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
@@ -330,10 +330,7 @@ fn member_reason(snapshot: &Snapshot, contest: &Contest, candidate: &Candidate) 
         },
         Ok(()) if !snapshot.fresh() => format!("cannot be elected without a quorum{behind}"),
         Ok(()) => format!("is eligible{behind}"),
-        Err(why @ Ineligible::Lags { .. }) => {
-            lost_wal_rule(&snapshot.view.cluster, &candidate.member.name, &why)
-                .unwrap_or_else(|| phrase(&why))
-        }
+        Err(why @ (Ineligible::Lags { .. } | Ineligible::LostWal { .. })) => phrase(&why),
         Err(why) => format!("{}{behind}", phrase(&why)),
     };
     MemberReason { member: candidate.member.name.clone(), reason, lag_bytes }

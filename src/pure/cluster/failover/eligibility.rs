@@ -26,7 +26,6 @@ mod reverted;
 
 pub use ineligible::Ineligible;
 use position::{check_lag, check_timeline, effective_position, reported_position};
-pub(crate) use reverted::lost_wal_rule;
 
 /// A member together with its facts.
 #[derive(Clone, Copy)]
@@ -291,7 +290,7 @@ fn check_synchronous(
             Err(Ineligible::OtherCopy { copy, synchronous: *known })
         }
         _ if lag_bytes > 0 => {
-            Err(Ineligible::Lags { timeline: kept.0, position: kept.1, lag_bytes })
+            Err(Ineligible::LostWal { timeline: kept.0, position: kept.1, lag_bytes })
         }
         _ if sync.quorum > 0 && sync.leader != *name => {
             quorum::holds_everything(election, all, sync, (name, kept)).map(|()| true)

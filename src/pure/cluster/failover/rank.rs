@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::backlog::{ReplayCost, streaming_lag};
-use super::eligibility::{Candidate, Election, Ineligible, eligible, lost_wal_rule};
+use super::eligibility::{Candidate, Election, Ineligible, eligible};
 use crate::cluster::consistency::is_unfit;
 use crate::cluster::facts::Facts;
 use crate::cluster::slots::watch::stranded_clients;
@@ -167,10 +167,7 @@ fn verdict(
             let name = &candidate.member.name;
             match candidate.fresh.and_then(|facts| cluster.cutover_obstacle(name, facts)) {
                 Some(rule) => ("refused", rule.to_owned(), String::new()),
-                None => {
-                    let rule = lost_wal_rule(cluster, name, why);
-                    ("refused", rule.unwrap_or_else(|| why.to_string()), why.inputs())
-                }
+                None => ("refused", why.to_string(), why.inputs()),
             }
         }
         Ok(score) => {

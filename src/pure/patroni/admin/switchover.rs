@@ -268,7 +268,9 @@ fn check_possible(
         None => {
             candidates::refusal(snapshot, request).map_or(Ok(()), |why| Err(refused(action, &why)))
         }
-        Some(Ineligible::Lags { lag_bytes, .. }) if candidate.is_some() => {
+        Some(Ineligible::Lags { lag_bytes, .. } | Ineligible::LostWal { lag_bytes, .. })
+            if candidate.is_some() =>
+        {
             Err(problem!("candidate lags {lag_bytes} bytes"))
         }
         Some(_) => Err(refused(action, "no good candidates have been found")),

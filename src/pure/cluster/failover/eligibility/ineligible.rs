@@ -98,6 +98,15 @@ pub enum Ineligible {
         /// Bytes of the last leader's known WAL that the member lacks.
         lag_bytes: u64,
     },
+    /// The last primary lacks WAL that it has written, for example after its disk was reverted.
+    LostWal {
+        /// The member's timeline.
+        timeline: u32,
+        /// The member's LSN on that timeline.
+        position: Lsn,
+        /// Bytes of its own WAL that the member lacks.
+        lag_bytes: u64,
+    },
     OlderTimeline {
         /// The member's timeline.
         timeline: u32,
@@ -157,6 +166,7 @@ impl fmt::Display for Ineligible {
             }
             Ineligible::BehindAnother { .. } => "has less WAL than another synchronous member",
             Ineligible::Lags { .. } => "lags more than maximum_lag_on_failover",
+            Ineligible::LostWal { .. } => "lacks WAL that it wrote as the primary",
             Ineligible::OlderTimeline { .. } => "is on an older timeline (check_timeline)",
         })
     }
@@ -190,6 +200,7 @@ impl Ineligible {
                 format!("member={name} position={position}")
             }
             Ineligible::Lags { timeline, position, lag_bytes }
+            | Ineligible::LostWal { timeline, position, lag_bytes }
             | Ineligible::OlderTimeline { timeline, position, lag_bytes } => {
                 format!("timeline={timeline} position={position} lag_bytes={lag_bytes}")
             }

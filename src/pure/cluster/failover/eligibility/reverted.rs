@@ -1,8 +1,6 @@
 //! Recognizes a last primary that has lost WAL, and so cannot be assumed to have every commit.
-use super::{Candidate, Election, Ineligible};
+use super::{Candidate, Election};
 use crate::cluster::failover::lost_wal::standby_position;
-use crate::cluster::state::ClusterState;
-use crate::config::SynchronousMode;
 use crate::postgres::wal::PAGE_BYTES;
 use crate::postgres::wal::lsn::Lsn;
 
@@ -32,17 +30,4 @@ fn own_timeline(election: &Election, all: &[Candidate], name: &str) -> Option<u3
     let sql = all.iter().find(|it| it.member.name == name)?.fresh?.sql.as_ref()?;
     let timeline = if sql.wrote_without_lease() { sql.left?.timeline } else { sql.timeline };
     (sql.timeline >= election.timeline.max(cluster.binds_from)).then_some(timeline)
-}
-
-/// Describes the refusal `why` if its cause is lost WAL. The released [`Ineligible`] shows that only
-/// as a lag, and the leader of the synchronous set is refused for no other lag.
-pub(crate) fn lost_wal_rule(
-    cluster: &ClusterState,
-    name: &str,
-    why: &Ineligible,
-) -> Option<String> {
-    let has_lost_wal = matches!(why, Ineligible::Lags { .. })
-        && cluster.sync.as_ref().is_some_and(|sync| sync.leader == name)
-        && cluster.dynamic().synchronous_mode != SynchronousMode::Off;
-    has_lost_wal.then(|| String::from("lacks WAL that it wrote as the primary"))
 }
