@@ -1,5 +1,6 @@
 //! Reads and writes scenario files.
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use serde_saphyr::Spanned;
 use surus_pure::cluster::Millis;
@@ -66,8 +67,7 @@ impl Scenario {
     /// # Errors
     /// Returns a one-line error with the line and column.
     pub fn parse(text: &str, warnings: &mut Vec<String>) -> Result<Scenario, Problem> {
-        let file: File = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
-        let written: Written = serde_saphyr::from_str(text).map_err(|error| first_line(&error))?;
+        let (file, written): (File, Written) = (from_yaml(text)?, from_yaml(text)?);
         file.validate()?;
         let File { cutovers, long_steps, environment, revert, .. } = file;
         let mut plan = Plan { cutovers, long_steps, environment, revert, ..file.cluster };
@@ -155,6 +155,11 @@ impl Moment {
         }
         self.expect.as_ref().map_or(Ok(()), |expect| expect.validate(nodes))
     }
+}
+
+fn from_yaml<T: DeserializeOwned>(text: &str) -> Result<T, String> {
+    let options = serde_saphyr::options! { coerce_quoted_scalars: true };
+    serde_saphyr::from_str_with_options(text, options).map_err(|error| first_line(&error))
 }
 
 /// Returns the error without its source excerpt, such as `line 3 column 23: unknown variant …`.

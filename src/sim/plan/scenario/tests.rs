@@ -15,6 +15,11 @@ fn scenario_round_trips() {
 }
 
 #[test]
+fn quoted_number_is_a_number() {
+    assert_eq!(parse(&VALID.replace("10000", "'10000'")).plan, parse(VALID).plan);
+}
+
+#[test]
 fn long_steps_round_trip() {
     let step = "{at_ms: 1, step: base_backup, ms: 9000, progress_ms: 5}";
     let text = format!("{VALID}long_steps:\n  - {step}\n");
