@@ -1,15 +1,11 @@
 //! Checks HA-4: an idle cluster writes no Raft log entries. A recurring entry costs a write on
 //! every member and displaces useful items from the lists that operators read.
 use crate::engine::world::World;
-use surus_pure::cluster::Millis;
-
-/// Shortly after this real time in ms, all members have run for ten minutes and publish their keys.
-const KEYS_MS: Millis = 590_000;
 
 /// Reports an entry that was written since the last check although the cluster had settled.
 pub fn written(world: &mut World) -> Option<String> {
     let (now, applied) = (world.ctx.now, world.checks.applied);
-    let is_idle = world.checks.calm.is_settled(now) && now < KEYS_MS;
+    let is_idle = world.checks.calm.is_settled(now);
     let before = world.checks.idle_at.filter(|_| is_idle);
     world.checks.idle_at = is_idle.then_some(applied);
     let records = u64::from(has_new_leader_change(world));
@@ -31,6 +27,7 @@ fn has_new_leader_change(world: &mut World) -> bool {
 mod tests {
     use super::*;
     use crate::plan::Plan;
+    use surus_pure::cluster::Millis;
 
     #[test]
     fn entry_in_settled_cluster_is_reported() {
