@@ -15,7 +15,7 @@ use surus_host::postgres::replication::status::Monitor;
 use surus_host::postgres::wal::archive_history::Archiving;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::node::held_replay::Sessions;
+use surus_pure::node::standby::held_replay::Sessions;
 use surus_pure::operation::StopMode;
 
 use crate::harness::*;

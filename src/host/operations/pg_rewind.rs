@@ -25,10 +25,10 @@ use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::failover::data_loss::divergence_point;
 use surus_pure::cluster::rewind::{Attempt, Setback, Verdict, is_source_lost};
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
-use surus_pure::node::catch_up::fork_segment;
 use surus_pure::node::rejoin::rewind_source::{
     RewindSource, can_rewind_from_standby, choose_source,
 };
+use surus_pure::node::standby::catch_up::fork_segment;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::conninfo::user_conninfo;
 use surus_pure::postgres::state::PgState;

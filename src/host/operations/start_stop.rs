@@ -23,7 +23,7 @@ use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
 use crate::postgres::recovery::progress::MEASURE_INTERVAL;
 use surus_pure::cluster::facts::Phase;
-use surus_pure::node::recovery::start_gives_way;
+use surus_pure::node::standby::recovery::start_gives_way;
 use surus_pure::operation::{Report, StartAs, StopMode};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::state::{PgState, Role};

@@ -10,7 +10,7 @@ use crate::cluster::Millis;
 use crate::cluster::facts::contradiction::{Ahead, ObservedCopy};
 use crate::cluster::state::CopyId;
 use crate::machine::{Flow, FollowsSituation, Input};
-use crate::node::torn_record::Fork;
+use crate::node::standby::torn_record::Fork;
 use crate::operation::Operation;
 
 include!(concat!(env!("OUT_DIR"), "/standby.rs"));

@@ -3,7 +3,7 @@ use crate::engine::world::World;
 use crate::postgres::wal::lsn_of;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
-use surus_pure::node::stale_connection::{End, IDLE_MS, Local, Stale};
+use surus_pure::node::standby::stale_connection::{End, IDLE_MS, Local, Stale};
 use surus_pure::node::status;
 
 /// Runs one round of the daemon's check, if connections can stall in this run.

@@ -10,12 +10,12 @@ use crate::model::host::Host;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::standby_cluster::repair::outdated_record;
 use surus_pure::consensus::io::Input;
-use surus_pure::node::archive_bypass::{RUNNING_RESTORE_MS_MAX, Start};
-use surus_pure::node::recovery_timeline::Target;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::archive_bypass::{RUNNING_RESTORE_MS_MAX, Start};
+use surus_pure::node::standby::recovery_timeline::Target;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::node::standby::supervisor::Supervisor;
+use surus_pure::node::standby::torn_record::Fork;
 use surus_pure::node::standby::wal_sources::Restrictions;
-use surus_pure::node::torn_record::Fork;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// Returns the findings of the host's daemon that restrict its standby's sources of WAL.

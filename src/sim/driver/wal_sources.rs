@@ -8,7 +8,7 @@ use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::postgres::replication::node_of;
 use surus_pure::consensus::Consensus;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::node::standby::wal_sources::{
     Archive, RestoreCommands, Restrictions, SourceInputs, WalSources,
 };

@@ -14,8 +14,8 @@ use crate::plan::long_steps::Kind;
 use crate::postgres::archive_recovery;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::replication::{copy_of, needs_more_wal, node_of, responding_source};
-use surus_pure::node::catch_up::{Activity, divergence_from, patience_ms};
-use surus_pure::node::repair::{FailedCopy, Symptom};
+use surus_pure::node::standby::catch_up::{Activity, divergence_from, patience_ms};
+use surus_pure::node::standby::repair::{FailedCopy, Symptom};
 use surus_pure::operation::{BUILT_IN_DELTA, Report, Source};
 
 /// The number of copies per thousand that need WAL from their source to become consistent.

@@ -17,7 +17,7 @@ use surus_pure::cluster::standby_cluster::remote::leader_lacks_timeline;
 use surus_pure::cluster::standby_cluster::repair::{is_repair_source, is_under_repair};
 use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
-use surus_pure::node::recovery::may_rejoin;
+use surus_pure::node::standby::recovery::may_rejoin;
 use surus_pure::operation::{Report, Source};
 use surus_pure::postgres::wal::local::LocalWal;
 use surus_pure::postgres::wal::timeline_history::{LastRun, Lineage, concurrent_writes};

@@ -25,9 +25,9 @@ use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
 use surus_pure::consensus::io::Input;
 use surus_pure::flow::planned_stop::Outcome;
-use surus_pure::node::archive_bypass::Start;
-use surus_pure::node::recovery::start_gives_way;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::archive_bypass::Start;
+use surus_pure::node::standby::recovery::start_gives_way;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::node::status;
 use surus_pure::operation::{Report, StartAs, StopMode};
 

@@ -25,7 +25,7 @@ use surus_pure::cluster::slots::successor::Successor;
 use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::{Decoding, Dynamic};
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::postgres::slot::slot_name;
 
 /// A consumer may disconnect or reconnect after this many ms. It is away for one period in three.

@@ -12,7 +12,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::standby_cluster::remote_slot::SlotState;
 use surus_pure::flow::node::Node;
 use surus_pure::machine::Machine;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::postgres::format::slot_state;
 use surus_pure::postgres::hba::file_text;
 use surus_pure::postgres::state::PgState;

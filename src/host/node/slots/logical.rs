@@ -28,7 +28,7 @@ use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::successor::Successor;
 use surus_pure::cluster::slots::unusable::unusable;
 use surus_pure::config::Decoding;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::operation::Source;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};

@@ -1,5 +1,5 @@
 //! Detects timeline history files of other servers and keeps a standby from following them, by the
-//! rules in [`surus_pure::node::recovery_timeline`].
+//! rules in [`surus_pure::node::standby::recovery_timeline`].
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::wal::foreign_history;
-use surus_pure::node::recovery_timeline::{
+use surus_pure::node::standby::recovery_timeline::{
     Known, Target, foreign_before, is_outdated, last_reachable,
 };
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 

@@ -1,5 +1,5 @@
 //! Terminates the queries that keep a standby from connecting to a primary that needs it, by the
-//! rules in [`surus_pure::node::held_replay`].
+//! rules in [`surus_pure::node::standby::held_replay`].
 use std::rc::Rc;
 
 use crate::node::NodeContext;
@@ -7,7 +7,7 @@ use crate::node::standby::check::Check;
 use crate::node::standby::repair;
 use crate::node::task::Scope;
 use crate::postgres::recovery::conflicts::terminate_blockers;
-use surus_pure::node::repair::{Repair, Symptom};
+use surus_pure::node::standby::repair::{Repair, Symptom};
 use surus_pure::problem::{Problem, ResultExt};
 
 #[derive(Default)]

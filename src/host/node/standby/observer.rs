@@ -15,7 +15,7 @@ use super::torn_record::TornRecordCheck;
 use super::{protected_wal, repair, restore_command};
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::problem::Problem;
 
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -1,11 +1,11 @@
 //! Resumes replay that has paused because the primary's limits were raised above this standby's, by
-//! the rules in [`surus_pure::node::paused_replay`].
+//! the rules in [`surus_pure::node::standby::paused_replay`].
 use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::standby::repair;
-use surus_pure::node::paused_replay::needs_check;
-use surus_pure::node::repair::{Repair, Symptom};
+use surus_pure::node::standby::paused_replay::needs_check;
+use surus_pure::node::standby::repair::{Repair, Symptom};
 use surus_pure::problem::Problem;
 
 /// Resumes replay if it is paused because a limit is too low. PostgreSQL then shuts down and is

@@ -12,7 +12,7 @@ use crate::os::private_file;
 use crate::os::procfs::blocking;
 use crate::state_files::AHEAD;
 use surus_pure::cluster::facts::contradiction::{Ahead, ObservedCopy};
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::operation::Source;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};

@@ -1,5 +1,5 @@
 //! Reports a recovery as one step from its start to its end, by the rules in
-//! [`surus_pure::node::recovery`].
+//! [`surus_pure::node::standby::recovery`].
 //!
 //! A recovery outlives the operation that started it if the leader changes. No operation is
 //! involved if the postmaster recovers from the crash of a child, or a standby replays a backlog.
@@ -17,7 +17,7 @@ use crate::postgres::recovery::progress::Recovery;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::progress::Step;
-use surus_pure::node::recovery::{STANDSTILL_MS, replays_backlog};
+use surus_pure::node::standby::recovery::{STANDSTILL_MS, replays_backlog};
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 

@@ -7,7 +7,7 @@ use crate::node::{NodeContext, config_files};
 use surus_pure::flow::standby::Standby;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::JournalEntry;
-use surus_pure::node::repair::{Order, Repair, Symptom};
+use surus_pure::node::standby::repair::{Order, Repair, Symptom};
 use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::view::Recorded;
 
@@ -73,7 +73,7 @@ mod tests {
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::cluster::state::Pause;
     use surus_pure::flow::node::State;
-    use surus_pure::node::recovery_timeline::Target;
+    use surus_pure::node::standby::recovery_timeline::Target;
 
     fn standby(more: &str, server_version: u32) -> FakeNode {
         let node = FakeNode::new(more);

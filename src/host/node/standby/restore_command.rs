@@ -1,5 +1,5 @@
 //! Starts a standby without a restore_command that hangs or kills PostgreSQL, and re-enables the
-//! command later, by the rules in [`surus_pure::node::archive_bypass`].
+//! command later, by the rules in [`surus_pure::node::standby::archive_bypass`].
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::postmaster::start::Ready;
 use surus_pure::cluster::Millis;
 use surus_pure::config::FAST_STOP_MS_MAX;
-use surus_pure::node::archive_bypass::Start;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::archive_bypass::Start;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::operation::{Source, StopMode};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
@@ -200,7 +200,7 @@ mod tests {
     use crate::node::testing::{FakeNode, within};
     use surus_pure::cluster::facts::sql::SqlFacts;
     use surus_pure::flow::node::State;
-    use surus_pure::node::archive_bypass::{START_RESTORE_MS_MAX, URGENT_RESTORE_MS_MAX};
+    use surus_pure::node::standby::archive_bypass::{START_RESTORE_MS_MAX, URGENT_RESTORE_MS_MAX};
 
     const RESTORE_MAX: Duration = Duration::from_millis(START_RESTORE_MS_MAX);
     const URGENT_RESTORE_MAX: Duration = Duration::from_millis(URGENT_RESTORE_MS_MAX);

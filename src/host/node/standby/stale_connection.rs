@@ -1,5 +1,5 @@
 //! Closes replication connections that are still stuck after a network outage, by the rules in
-//! [`surus_pure::node::stale_connection`].
+//! [`surus_pure::node::standby::stale_connection`].
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::postgres::client::session::literal;
-use surus_pure::node::stale_connection::{Connections, End, IDLE_MS, Local, Stale};
+use surus_pure::node::standby::stale_connection::{Connections, End, IDLE_MS, Local, Stale};
 use surus_pure::problem::{Problem, ResultExt};
 
 const INTERVAL: Duration = Duration::from_secs(1);

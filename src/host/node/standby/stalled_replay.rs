@@ -1,4 +1,4 @@
-//! Determines why a standby obtains no more WAL, by the rules in [`surus_pure::node::catch_up`].
+//! Determines why a standby obtains no more WAL, by the rules in [`surus_pure::node::standby::catch_up`].
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::contradiction::{Ahead, CommitSearch, Stuck};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::doctor::wal::wal_removed;
-use surus_pure::node::catch_up::{
+use surus_pure::node::source_check::fault::Reported;
+use surus_pure::node::standby::catch_up::{
     Activity, Rejections, Stall, divergence_from, segment_in, timeline_at,
 };
-use surus_pure::node::source_check::fault::Reported;
 use surus_pure::operation::Source;
 use surus_pure::postgres::format::process_title::awaited_file;
 use surus_pure::postgres::wal;

@@ -11,8 +11,8 @@ use crate::node::task::Scope;
 use crate::os::clock;
 use surus_pure::backoff::outage::commits_may_wait_for;
 use surus_pure::backoff::{Backoff, Limits};
-use surus_pure::node::archive_bypass::RUNNING_RESTORE_MS_MAX;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::archive_bypass::RUNNING_RESTORE_MS_MAX;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::operation::Source;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -255,7 +255,7 @@ mod tests {
             let node = FakeNode::new(&format!("tags: {{{tags}: true}}\n"));
             let (config, dynamic) = (node.context.config(), node.context.dynamic());
             assert_eq!(
-                surus_pure::node::archive_bypass::is_allowed(&config.tags, &dynamic),
+                surus_pure::node::standby::archive_bypass::is_allowed(&config.tags, &dynamic),
                 may_bypass,
                 "{tags}"
             );

@@ -1,13 +1,13 @@
 //! Repairs a standby that waits for the rest of a torn WAL record, by the rule in
-//! [`surus_pure::node::torn_record`].
+//! [`surus_pure::node::standby::torn_record`].
 use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::standby::check::Check;
 use crate::node::standby::repair;
 use crate::node::task::Scope;
-use surus_pure::node::repair::{Repair, Symptom};
-use surus_pure::node::torn_record::suspect_position;
+use surus_pure::node::standby::repair::{Repair, Symptom};
+use surus_pure::node::standby::torn_record::suspect_position;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 

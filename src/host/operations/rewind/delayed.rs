@@ -5,7 +5,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::provision::basebackup::Remote;
 use surus_pure::node::rejoin::delayed_replay::{self, Precaution, has_passed_only_in_memory};
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::postgres::wal::local::LocalWal;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, ResultExt};

@@ -8,7 +8,7 @@ use crate::operations::promote::restart::{restart_with_archive, restart_without_
 use crate::postgres::datadir::inspect::{COPIED, STARTED};
 use crate::postgres::testing::{Process, server_with_facts};
 use surus_pure::flow::node::State;
-use surus_pure::node::repair::Symptom;
+use surus_pure::node::standby::repair::Symptom;
 use surus_pure::operation::{Source, StopMode};
 
 #[actix::test]

@@ -6,7 +6,7 @@
 use super::bytes;
 use super::session::literal;
 use super::spare::FREE_CONNECTIONS;
-use surus_pure::node::held_replay::Sessions;
+use surus_pure::node::standby::held_replay::Sessions;
 
 /// Makes the following statements fail at once if a catalog is locked, without a line in the log.
 pub(crate) const WITHOUT_WAITING: &str =

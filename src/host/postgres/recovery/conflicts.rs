@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::log::warn_once::OrUnknown;
 use crate::postgres::Server;
 use crate::postgres::client::urgent;
-use surus_pure::node::held_replay::Sessions;
+use surus_pure::node::standby::held_replay::Sessions;
 use surus_pure::problem::Problem;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

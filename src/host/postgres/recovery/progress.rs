@@ -18,7 +18,7 @@ use crate::progress::{self, RunningStep};
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::progress::{Measure, Share, Step};
-use surus_pure::node::catch_up::segment_in;
+use surus_pure::node::standby::catch_up::segment_in;
 use surus_pure::postgres::format::process_title::{is_checkpointer, is_startup_process};
 use surus_pure::postgres::wal::DEFAULT_SEGMENT_BYTES;
 use surus_pure::postgres::wal::lsn::Lsn;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::position::open;
 use crate::os::procfs::blocking;
 use crate::postgres::{Server, Wal};
-use surus_pure::node::torn_record::Fork;
+use surus_pure::node::standby::torn_record::Fork;
 use surus_pure::postgres::wal;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history;

@@ -2,7 +2,7 @@
 //! afterwards, and PostgreSQL ignores the delay until the rewound data has reached the present.
 use crate::cluster::facts::sql::SqlFacts;
 use crate::flow::node::State;
-use crate::node::torn_record::{Fork, next_fork};
+use crate::node::standby::torn_record::{Fork, next_fork};
 use crate::operation::StopMode;
 use crate::postgres::guc::inherited::Setting;
 use crate::postgres::wal::local::LocalWal;

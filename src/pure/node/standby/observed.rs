@@ -1,4 +1,5 @@
 //! The state of a node on which the supervision of its standby depends.
+use super::archive_bypass;
 use crate::cluster::Millis;
 use crate::cluster::facts::Phase;
 use crate::cluster::facts::contradiction::Contradictions;
@@ -6,7 +7,6 @@ use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::{ClusterState, CopyId};
 use crate::config::{Dynamic, Tags};
 use crate::flow::standby::Subject;
-use crate::node::archive_bypass;
 use crate::postgres::version::Version;
 
 /// A node at the time of a decision.

@@ -3,11 +3,11 @@
 //! At each retry, PostgreSQL runs restore_command, logs in to the upstream and logs an error. Each
 //! change of the interval costs a reload, so there are only two intervals.
 use super::observed::Observed;
+use super::repair::{Order, Repair};
 use crate::backoff::LONGEST_DELAY_MS;
 use crate::backoff::outage::commits_may_wait_for;
 use crate::cluster::Millis;
 use crate::cluster::facts::Phase;
-use crate::node::repair::{Order, Repair};
 
 /// The time after which `streaming` counts. PostgreSQL also shows it during a rejected attempt.
 const STREAMING_MS_MIN: Millis = 3_000;

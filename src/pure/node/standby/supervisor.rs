@@ -8,8 +8,10 @@ use std::io;
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::archive_bypass::{self, Start};
 use super::observed::Observed;
 use super::reconnection::Reconnection;
+use super::repair::{Order, Repair, Symptom};
 use super::symptoms::{Response, Timers};
 use super::wal_sources::Restrictions;
 use crate::cluster::Millis;
@@ -20,8 +22,6 @@ use crate::cluster::state::CopyId;
 use crate::flow::standby::{Event, EventKind, Protection, Standby, State};
 use crate::machine::any::{self, AnyJournal, AnyMachine};
 use crate::machine::{Input, Machine, Record};
-use crate::node::archive_bypass::{self, Start};
-use crate::node::repair::{Order, Repair, Symptom};
 use crate::postgres::version::Version;
 
 /// The `standby` flow of one daemon.

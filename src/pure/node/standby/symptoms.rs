@@ -2,18 +2,18 @@
 //!
 //! The flow remembers every finding and repair. This module only measures for how long a symptom
 //! has lasted, and a restarted daemon measures that again.
+use super::archive_bypass::{self, BypassTimer, Start};
+use super::held_replay::{Need, is_deliberate, patience_ms};
 use super::observed::Observed;
+use super::paused_replay::{is_too_low, needs_check};
+use super::recovery_timeline::Target;
+use super::repair::{Order, Repair, Symptom};
+use super::torn_record::{Fork, ForkWatch, suspect_position};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::slots::restarts::Restarts;
 use crate::cluster::{Millis, RaftId};
 use crate::flow::standby::{EventKind, Retarget, Standby};
-use crate::node::archive_bypass::{self, BypassTimer, Start};
-use crate::node::held_replay::{Need, is_deliberate, patience_ms};
-use crate::node::paused_replay::{is_too_low, needs_check};
-use crate::node::recovery_timeline::Target;
-use crate::node::repair::{Order, Repair, Symptom};
-use crate::node::torn_record::{Fork, ForkWatch, suspect_position};
 use crate::postgres::version::Version;
 use crate::postgres::wal::lsn::Lsn;
 

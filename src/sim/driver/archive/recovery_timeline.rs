@@ -4,7 +4,7 @@ use crate::engine::context::Context;
 use crate::model::host::Host;
 use crate::postgres::archive_recovery::{has_command, readable};
 use crate::postgres::data_directory::Cluster;
-use surus_pure::node::recovery_timeline::{History, Known, Target, is_outdated};
+use surus_pure::node::standby::recovery_timeline::{History, Known, Target, is_outdated};
 use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// Returns the target of the host's standby, or `None` if the cluster cannot distinguish its own

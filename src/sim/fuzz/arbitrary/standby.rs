@@ -2,7 +2,7 @@
 use super::{Bytes, lsn, name, rarely, small};
 use surus_pure::cluster::facts::contradiction::{Ahead, ObservedCopy, Stage};
 use surus_pure::flow::standby::{Event, EventKind, Protection, Retarget, Subject};
-use surus_pure::node::torn_record::Fork;
+use surus_pure::node::standby::torn_record::Fork;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
 pub fn standby_event(b: &mut Bytes) -> Event {

@@ -8,10 +8,10 @@ use crate::cluster::state::{ClusterState, HistoryRow, Lease, Member, Purpose};
 use crate::config::{Dynamic, Tags};
 use crate::flow::standby::OnTimeline;
 use crate::machine::any::JournalEntry;
-use crate::node::archive_bypass::START_RESTORE_MS_MAX;
-use crate::node::held_replay::Sessions;
-use crate::node::recovery_timeline::Target;
-use crate::node::torn_record::Fork;
+use crate::node::standby::archive_bypass::START_RESTORE_MS_MAX;
+use crate::node::standby::held_replay::Sessions;
+use crate::node::standby::recovery_timeline::Target;
+use crate::node::standby::torn_record::Fork;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 
