@@ -13,8 +13,8 @@ use surus_host::rest_client::is_local_host;
 pub use surus_host::rest_client::{
     ACTION_WAIT, Client, Response, base, configured_endpoints, is_listening, local_endpoints, parse,
 };
+use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::config::{Config, Fault, fingerprint};
-use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// How long a waiting command tolerates getting no response before it fails.

@@ -3,9 +3,9 @@
 //! Ordinary reads carry no password. The request with the login is sent only after such a read has
 //! reported a failure. If that request fails too, the first response is used.
 use serde_json::Value;
-use surus_pure::patroni::bodies::cluster::Cluster;
-use surus_pure::patroni::bodies::cutover::Progress;
-use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
+use surus_pure::api::bodies::cluster::Cluster;
+use surus_pure::api::bodies::cutover::Progress;
+use surus_pure::api::format::strip_output::OUTPUT_MARKERS;
 
 use crate::ctl::client::{Client, decode, parse};
 use crate::ctl::render::footer::footers;

@@ -112,10 +112,7 @@ fn perform(arguments: &Arguments) -> Outcome {
     if let Task::Version(task) = &arguments.task
         && task.cluster.is_none()
     {
-        render::table::line(&format!(
-            "patronictl version {}",
-            surus_pure::patroni::PATRONI_VERSION
-        ));
+        render::table::line(&format!("patronictl version {}", surus_pure::api::PATRONI_VERSION));
         return Ok(());
     }
     if arguments.group.is_some() {

@@ -4,7 +4,7 @@ use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 
 use super::{Outcome, prompt};
-use surus_pure::patroni::admin::schedule::resolve;
+use surus_pure::api::admin::schedule::resolve;
 
 /// Returns the time as ISO 8601 with an offset, prompting if it is missing. `None` means now.
 pub fn given_or_prompted(

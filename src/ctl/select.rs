@@ -6,8 +6,8 @@ use super::command::list;
 use super::render::row::Layout;
 use super::render::table::{self, line};
 use super::render::terminal::printable;
+use surus_pure::api::bodies::cluster::{Cluster, Row};
 use surus_pure::input::is_invisible;
-use surus_pure::patroni::bodies::cluster::{Cluster, Row};
 
 /// One member of the listing.
 #[derive(Clone, Debug)]

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::client::{ACTION_WAIT, Client, Response, listing};
 use super::render::terminal;
+use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::cluster::progress::StepReport;
-use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::problem::{Problem, problem};
 
 /// The timeout for a request whose wait is limited by [`watching`].

@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 
 use super::plan::Plan;
+use surus_pure::api::bodies::cluster::{Cluster, Lag, Row};
+use surus_pure::api::bodies::status::Status;
 use surus_pure::cluster::facts::BuildProgress;
-use surus_pure::patroni::bodies::cluster::{Cluster, Lag, Row};
-use surus_pure::patroni::bodies::status::Status;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

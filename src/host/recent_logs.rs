@@ -22,10 +22,10 @@ use crate::os::procfs::with_suffix;
 use crate::postgres::postmaster::server_log::{CURRENT_LOGFILES, records};
 use crate::state_files::{FIRST_FAILURES, RECENT_LOG, SERVER, SERVER_LOG};
 use crate::storage::first_failures;
+use surus_pure::api::events;
 use surus_pure::config::Config;
 use surus_pure::dump::first_failures::FirstFailures;
 use surus_pure::dump::recent::{LogLine, Logs, add_logs};
-use surus_pure::patroni::events;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The number of bytes at the end of each file that are searched.

@@ -32,9 +32,9 @@ use self::pinning::Pins;
 use self::tcp::Tcp;
 use self::tls::Encrypting;
 use super::rest::server::unix_socket;
+use surus_pure::api::auth::{basic, roles};
+use surus_pure::api::format::python_json;
 use surus_pure::config::{ClientTls, Config};
-use surus_pure::patroni::auth::{basic, roles};
-use surus_pure::patroni::format::python_json;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use self::endpoints::{base, configured_endpoints, is_local_host, local_endpoints};

@@ -6,6 +6,7 @@
 //! The crate uses no clock, disk, network or threads. Time and randomness are passed in as values,
 //! and maps are ordered. The crate does not log: it produces records, which the host prints.
 pub mod adoption;
+pub mod api;
 pub mod backoff;
 pub mod cluster;
 pub mod config;
@@ -19,7 +20,6 @@ pub mod keepalive;
 pub mod machine;
 pub mod node;
 pub mod operation;
-pub mod patroni;
 pub mod postgres;
 pub mod problem;
 pub mod random;

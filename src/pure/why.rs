@@ -21,9 +21,9 @@ pub use self::change::{Candidate, Change, Phase, Requester};
 pub use self::loss::{Certainty, DataLoss};
 pub use self::outage::{MemberReason, Outage, OutageKind};
 pub use self::promotion::{Check, DryRun, Promotion, dry_run};
-use super::patroni::bodies::diagnosis::Diagnosis;
-use super::patroni::format::strip_output::without_output;
-use super::patroni::snapshot::Snapshot;
+use super::api::bodies::diagnosis::Diagnosis;
+use super::api::format::strip_output::without_output;
+use super::api::snapshot::Snapshot;
 
 /// The body of `GET /why`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

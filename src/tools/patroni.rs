@@ -10,7 +10,7 @@ use clap::Parser;
 use crate::ctl::command::generate::generate;
 use crate::ctl::command::validate;
 use crate::ctl::config_file::environment_describes_node;
-use surus_pure::patroni::PATRONI_VERSION;
+use surus_pure::api::PATRONI_VERSION;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Run the daemon, or validate or generate a configuration.

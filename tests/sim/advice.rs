@@ -1,8 +1,8 @@
 //! Checks that `surus doctor` advises discarding a member's data only if the primary has it all.
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::cluster::facts::failure::{Failure, FailureKind};
 use surus_pure::config::{Config, load};
 use surus_pure::doctor;
-use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 use surus_sim::engine::world::World;
 use surus_sim::model::host::Host;

@@ -3,7 +3,7 @@
 //! The server selects a handler by the method and the first path segment, so a route is such a pair.
 use std::collections::BTreeSet;
 
-use surus_pure::patroni::auth::roles::required_role;
+use surus_pure::api::auth::roles::required_role;
 
 use super::{assert_none, read};
 
@@ -32,10 +32,10 @@ fn implemented() -> BTreeSet<String> {
     let reads = [
         literals("src/host/rest/mod.rs", is_arm),
         literals("src/host/rest/routes/read.rs", is_arm),
-        literals("src/pure/patroni/health.rs", is_check),
+        literals("src/pure/api/health.rs", is_check),
     ];
     let mut routes: BTreeSet<_> = reads.iter().flatten().map(|path| route("GET", path)).collect();
-    for segment in literals("src/pure/patroni/auth/roles.rs", |_| true) {
+    for segment in literals("src/pure/api/auth/roles.rs", |_| true) {
         let methods = CHANGE_METHODS.iter().filter(|it| required_role(it, &segment).is_some());
         routes.extend(methods.map(|method| route(method, &segment)));
     }

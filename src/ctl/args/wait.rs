@@ -1,6 +1,6 @@
 //! Arguments of `wait`.
 use clap::Args;
-use surus_pure::patroni::format::units;
+use surus_pure::api::format::units;
 
 use super::Format;
 use crate::ctl::command::wait::condition::Condition;

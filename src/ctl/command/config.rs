@@ -14,10 +14,10 @@ use crate::ctl::client::{ACTION_WAIT, Client};
 use crate::ctl::input::read_text;
 use crate::ctl::render::table::{line, sorted, yaml};
 use crate::ctl::{Outcome, prompt, select};
+use surus_pure::api::admin::config::{warnings, with_case_variants_deleted};
 use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::yaml_value;
 use surus_pure::input::first_invisible;
-use surus_pure::patroni::admin::config::{warnings, with_case_variants_deleted};
 use surus_pure::problem::ResultExt;
 
 const PARAMETERS: &str = "postgresql.parameters.";

@@ -11,10 +11,10 @@ use crate::ctl::render::table;
 use crate::ctl::{Outcome, Stop};
 use surus_host::recent_logs;
 use surus_host::storage::offline_dump::from_state_dir;
+use surus_pure::api::format::python_json::dumps;
 use surus_pure::dump::SCHEMA;
 use surus_pure::dump::publish::hide_private;
 use surus_pure::dump::text::text;
-use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::problem::Problem;
 
 /// Longer than a daemon waits in total for its journal and its logs on a hung disk.

@@ -7,8 +7,8 @@ use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::units as readable;
 use crate::ctl::{Outcome, select};
-use surus_pure::patroni::events::time;
-use surus_pure::patroni::format::units;
+use surus_pure::api::events::time;
+use surus_pure::api::format::units;
 
 const COLUMNS: [Column; 6] = [
     Column::left("at").headed("Time").formatted(readable::time),

@@ -14,8 +14,8 @@ use crate::ctl::render::row::{Layout, row};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::tree::tree;
 use crate::ctl::render::{terminal, units};
-use surus_pure::patroni::bodies::cluster::{Cluster, Row as Member};
-use surus_pure::patroni::bodies::diagnosis::Cause;
+use surus_pure::api::bodies::cluster::{Cluster, Row as Member};
+use surus_pure::api::bodies::diagnosis::Cause;
 
 const FIRST_OPTIONAL_COLUMN: usize = 10;
 /// A column that patronictl does not have. It is shown only while a replica is being built.

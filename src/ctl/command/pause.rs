@@ -13,7 +13,7 @@ use crate::ctl::args::{Pause, Resume};
 use crate::ctl::client::{Client, Response, listing, parse};
 use crate::ctl::render::table::{failed, line};
 use crate::ctl::{Outcome, Stop, select};
-use surus_pure::patroni::bodies::cluster::{Cluster, MemberDetails};
+use surus_pure::api::bodies::cluster::{Cluster, MemberDetails};
 
 const POLL: Duration = Duration::from_millis(100);
 /// Minimum timeout for all members to apply the change.

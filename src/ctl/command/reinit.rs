@@ -15,13 +15,13 @@ use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
 use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
+use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::progress::StepReport;
 use surus_pure::cluster::rollout::readiness;
 use surus_pure::config::{Dynamic, Tags};
 use surus_pure::doctor::preflight::Report;
 use surus_pure::flow::replica_build::{ReplicaBuild, fallbacks};
-use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::problem::Problem;
 use surus_pure::why::diagnosis::build_error;
 

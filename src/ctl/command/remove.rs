@@ -11,9 +11,9 @@ use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop, prompt};
 use surus_host::guard::orphans::kill_suspended_guards;
 use surus_host::storage::{decommission, offline_dump};
+use surus_pure::api::bodies::cluster::{Cluster, Row};
+use surus_pure::api::bodies::status::Status;
 use surus_pure::config::Config;
-use surus_pure::patroni::bodies::cluster::{Cluster, Row};
-use surus_pure::patroni::bodies::status::Status;
 
 const AWARE: &str = "Yes I am aware";
 

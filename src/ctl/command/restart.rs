@@ -9,8 +9,8 @@ use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
 use crate::ctl::steps;
 use crate::ctl::{Outcome, Stop, prompt, schedule_time};
+use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::config::Dynamic;
-use surus_pure::patroni::bodies::cluster::Cluster;
 use surus_pure::problem::Problem;
 
 const SHORT_WAIT: Duration = Duration::from_secs(30);
@@ -101,7 +101,7 @@ fn conditions(task: &Restart, at: Option<&str>) -> Outcome<Value> {
         }
     };
     if !version.is_empty() {
-        if surus_pure::patroni::admin::restart::version(&version).is_none() {
+        if surus_pure::api::admin::restart::version(&version).is_none() {
             return Err(format!(
                 "invalid PostgreSQL version {version}; expected a version such as 15.4 or 9.6.2"
             )

@@ -9,7 +9,7 @@ use crate::ctl::client::{Client, OutageTimer, Response, listing};
 use crate::ctl::render::table::line;
 use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, prompt, schedule_time, select};
-use surus_pure::patroni::bodies::cluster::Rollout;
+use surus_pure::api::bodies::cluster::Rollout;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a step may last before its obstacle is printed, and the interval between such lines.

@@ -11,8 +11,8 @@ use crate::ctl::client::{Client, decode, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::units;
 use crate::ctl::select;
-use surus_pure::patroni::PATRONI_VERSION;
-use surus_pure::patroni::bodies::status::Status;
+use surus_pure::api::PATRONI_VERSION;
+use surus_pure::api::bodies::status::Status;
 
 const HISTORY: [Column; 5] = [
     Column::right("TL"),

@@ -14,11 +14,11 @@ use crate::ctl::render::table::line;
 use crate::ctl::select::{self, Member};
 use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
+use surus_pure::api::bodies::cluster::{Cluster, Remote};
+use surus_pure::api::bodies::diagnosis::Cause;
+use surus_pure::api::format::units;
+use surus_pure::api::standby_cluster::loss_warning;
 use surus_pure::flow::node::State;
-use surus_pure::patroni::bodies::cluster::{Cluster, Remote};
-use surus_pure::patroni::bodies::diagnosis::Cause;
-use surus_pure::patroni::format::units;
-use surus_pure::patroni::standby_cluster::loss_warning;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The shortest interval between polls while writes may be paused on both sites.

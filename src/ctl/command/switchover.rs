@@ -10,10 +10,10 @@ use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt, steps};
+use surus_pure::api::bodies::cluster::{Cluster, Lag};
 use surus_pure::cluster::progress::Step;
 use surus_pure::config::SynchronousMode;
 use surus_pure::doctor::preflight::Report;
-use surus_pure::patroni::bodies::cluster::{Cluster, Lag};
 use surus_pure::why::DryRun;
 
 #[derive(Default)]

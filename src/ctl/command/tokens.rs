@@ -11,10 +11,10 @@ use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::render::units::time;
 use surus_host::peer::OwnKeys;
+use surus_pure::api::auth::tokens::Issuers;
+use surus_pure::api::format::units;
 use surus_pure::cluster::membership::tokens::TokenRole;
 use surus_pure::config::JoinToken;
-use surus_pure::patroni::auth::tokens::Issuers;
-use surus_pure::patroni::format::units;
 use surus_pure::problem::ResultExt;
 
 const COLUMNS: [Column; 5] = [
@@ -81,7 +81,7 @@ pub fn issue(client: &Client, wanted: &NewToken) -> Outcome<(JoinToken, Issuers)
 fn list(client: &Client, format: Format) -> Outcome {
     let body = client.any("/tokens").and_then(parse)?;
     if format == Format::Json {
-        line(&surus_pure::patroni::format::python_json::dumps(&body));
+        line(&surus_pure::api::format::python_json::dumps(&body));
         return Ok(());
     }
     let rows: Vec<Row> = body["tokens"].as_array().into_iter().flatten().map(row).collect();

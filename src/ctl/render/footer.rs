@@ -1,13 +1,13 @@
 //! Formats the footer of the member table: scheduled changes, running operations and warnings.
 use super::progress::source;
-use surus_pure::cluster::facts::BuildProgress;
-use surus_pure::cluster::progress::StepReport;
-use surus_pure::patroni::bodies::cluster::{
+use surus_pure::api::bodies::cluster::{
     Cluster, FailedBootstrap, LeaderChange, MemberDetails, Remote, Rollout, ScheduledSwitchover,
 };
-use surus_pure::patroni::bodies::cutover::Progress;
-use surus_pure::patroni::bodies::diagnosis::{Cause, Diagnosis};
-use surus_pure::patroni::format::strip_output::OUTPUT_MARKERS;
+use surus_pure::api::bodies::cutover::Progress;
+use surus_pure::api::bodies::diagnosis::{Cause, Diagnosis};
+use surus_pure::api::format::strip_output::OUTPUT_MARKERS;
+use surus_pure::cluster::facts::BuildProgress;
+use surus_pure::cluster::progress::StepReport;
 
 /// Returns the lines to print below the member table.
 pub fn footers(body: &Cluster) -> Vec<String> {

@@ -4,9 +4,9 @@ use serde_json::{Map, Value, json};
 use super::progress;
 use super::table::{self, Row};
 use crate::ctl::args::Format;
+use surus_pure::api::bodies::cluster::{Lag, Row as Member};
+use surus_pure::api::snapshot::SUSPENDED;
 use surus_pure::cluster::facts::BuildProgress;
-use surus_pure::patroni::bodies::cluster::{Lag, Row as Member};
-use surus_pure::patroni::snapshot::SUSPENDED;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Layout {

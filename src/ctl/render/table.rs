@@ -15,7 +15,7 @@ use super::escape::{double_quoted, needs_yaml_escape, record};
 use super::fit::{self, Demand};
 use super::terminal::{self, width_of};
 use crate::ctl::args::Format;
-use surus_pure::patroni::format::python_json;
+use surus_pure::api::format::python_json;
 
 /// A message with more characters than this is printed below the table.
 const MESSAGE_CHARS_MAX: usize = 80;

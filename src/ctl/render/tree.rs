@@ -1,6 +1,6 @@
 //! Orders the members as a replication tree.
+use surus_pure::api::bodies::cluster::Row;
 use surus_pure::config::Tags;
-use surus_pure::patroni::bodies::cluster::Row;
 
 /// Returns the members with their depths, so that parents precede their children. A member's parent
 /// is the member named in its `replicatefrom` tag, or else the leader.

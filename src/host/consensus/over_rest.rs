@@ -15,12 +15,12 @@ use tokio::sync::oneshot;
 use super::Consensus;
 use crate::os::rng::random_id;
 use crate::rest_client::{Client, base, parse};
+use surus_pure::api::failsafe::{self, PromiseRequest};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Config;
 use surus_pure::consensus::io::{Input, Output};
 use surus_pure::consensus::lease::Renewal;
 use surus_pure::consensus::message::PeerMessage;
-use surus_pure::patroni::failsafe::{self, PromiseRequest};
 use surus_pure::problem::Problem;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);

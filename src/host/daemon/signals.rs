@@ -10,7 +10,7 @@ use crate::node::api::{reload, requests};
 use crate::node::task::detach;
 use crate::os::systemd::{Notifier, watchdog_limit};
 use crate::progress;
-use surus_pure::patroni::health::probe;
+use surus_pure::api::health::probe;
 
 /// The installed signal handlers. Signals that arrive before they are awaited are retained, because
 /// an early reload must neither kill the daemon nor be lost.

@@ -3,7 +3,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::postgres::testing::{install, with_programs};
-use surus_pure::patroni::format::strip_output;
+use surus_pure::api::format::strip_output;
 
 #[test]
 fn major_version_is_parsed() {

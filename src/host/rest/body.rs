@@ -9,9 +9,9 @@ use serde_json::{Map, Value};
 
 use super::auth::audit::RequestedChange;
 use super::reply::Reply;
+use surus_pure::api::admin::fields::check_keys;
 use surus_pure::cluster::state::nesting::{self, NESTING_MAX};
 use surus_pure::input::decode_json;
-use surus_pure::patroni::admin::fields::check_keys;
 
 pub const BODY_BYTES_MAX: usize = 1 << 20;
 

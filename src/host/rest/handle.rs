@@ -8,6 +8,8 @@ use serde_json::Value;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::storage::journal::Reader;
+use surus_pure::api::failsafe::PromiseRequest;
+use surus_pure::api::metrics::storage::DirectorySpace;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::{Millis, RaftId};
@@ -17,8 +19,6 @@ use surus_pure::doctor::HostFacts;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::dump::first_failures::FirstFailures;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::failsafe::PromiseRequest;
-use surus_pure::patroni::metrics::storage::DirectorySpace;
 use surus_pure::problem::Problem;
 use surus_pure::view::{LocalView, View};
 

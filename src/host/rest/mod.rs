@@ -31,10 +31,10 @@ use self::server::listener::{Certified, Encrypted};
 use self::server::tls::Tls;
 use crate::os::{clock, listen};
 use crate::rest::handle::Handle;
+use surus_pure::api::admin::fields;
+use surus_pure::api::auth::roles;
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::config::{HostPort, RestRole};
-use surus_pure::patroni::admin::fields;
-use surus_pure::patroni::auth::roles;
-use surus_pure::patroni::snapshot::Snapshot;
 
 /// Maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 1024;
@@ -202,7 +202,7 @@ async fn dispatch_change(
     handle: &Handle,
     role: RestRole,
 ) -> Reply {
-    use surus_pure::patroni::admin::switchover::Action;
+    use surus_pure::api::admin::switchover::Action;
     #[cfg(test)]
     crate::daemon::panics::tests::inject(request.path().as_bytes(), "change");
     let (body, segment) = (Body { request, payload }, segment(request.path()));

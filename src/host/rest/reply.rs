@@ -8,9 +8,9 @@ use actix_web::{HttpResponse, HttpResponseBuilder};
 use serde_json::Value;
 
 use super::{large_body, warning_headers};
+use surus_pure::api::format::python_json::dumps;
+use surus_pure::api::{Answer, PATRONI_VERSION};
 use surus_pure::config::RestApi;
-use surus_pure::patroni::format::python_json::dumps;
-use surus_pure::patroni::{Answer, PATRONI_VERSION};
 
 /// A response before the configured headers are added.
 #[derive(Debug)]

@@ -2,11 +2,11 @@
 //! value, because commands and connection strings may be secret.
 use serde_json::{Map, Value, json};
 
+use crate::api::admin::config::{check, check_slots};
 use crate::cluster::state::nesting::{NESTING_MAX, depth};
 use crate::cluster::state::size_limits::CONFIG_BYTES_MAX;
 use crate::config::dynamic::for_patroni::for_patroni;
 use crate::config::{Dynamic, yaml_value};
-use crate::patroni::admin::config::{check, check_slots};
 
 /// Parses the JSON that Patroni writes, or the YAML that `patronictl show-config` prints, and
 /// removes `pause`.

@@ -2,9 +2,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{Disk, Finding, critical, warning};
+use crate::api::snapshot::Snapshot;
 use crate::cluster::facts::Facts;
 use crate::config::Config;
-use crate::patroni::snapshot::Snapshot;
 
 /// The names in [`Disk::holds`].
 pub const DATA: &str = "its data";

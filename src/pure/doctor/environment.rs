@@ -2,7 +2,7 @@
 //! overridden settings and collations.
 use super::local::slow_log;
 use super::{Finding, HostFacts, Severity, warning};
-use crate::patroni::snapshot::Snapshot;
+use crate::api::snapshot::Snapshot;
 
 pub fn findings(snapshot: &Snapshot, host: &HostFacts) -> Vec<Finding> {
     let found = [managers(host), start_conf(host), collations(host), overridden(host)];

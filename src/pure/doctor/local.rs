@@ -1,9 +1,9 @@
 //! Findings that only the node itself can detect, about its guard, disk and configuration file.
 use super::{Finding, Severity, critical, warning};
+use crate::api::admin::hba_check;
+use crate::api::snapshot::Snapshot;
 use crate::config::hba_check::Lockout;
 use crate::config::{Config, is_loopback};
-use crate::patroni::admin::hba_check;
-use crate::patroni::snapshot::Snapshot;
 use crate::watchdog::Countdown;
 
 /// An attacker who has recorded a handshake can guess a shorter password.

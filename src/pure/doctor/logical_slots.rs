@@ -1,11 +1,11 @@
 //! Findings about slots that would not survive a failover, or that a failover has left behind.
 use super::{Finding, warning};
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::logical::wanted;
 use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::slot::{reserved_slot, slot_name};
 use crate::postgres::version::Version;
 

@@ -1,10 +1,10 @@
 //! Findings about individual members, derived from the facts that they report.
 use super::{Finding, critical, diagnosed, disk, wal, warning};
+use crate::api::format::units;
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
-use crate::patroni::format::units;
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::guc::settings::CONTROL_BOUNDS;
 use crate::postgres::slot::slot_name;
 use crate::why::diagnosis::with_waits;

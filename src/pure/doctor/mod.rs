@@ -38,10 +38,10 @@ pub use self::memory::Memory;
 pub use self::merge::{merged, query_failed, without_raft};
 pub use self::order::arrange;
 pub use self::trend::Trend;
-pub use super::patroni::bodies::diagnosis::Severity;
-use super::patroni::bodies::diagnosis::{Cause, Diagnosis};
-use super::patroni::format::strip_output;
-use super::patroni::snapshot::Snapshot;
+pub use super::api::bodies::diagnosis::Severity;
+use super::api::bodies::diagnosis::{Cause, Diagnosis};
+use super::api::format::strip_output;
+use super::api::snapshot::Snapshot;
 use crate::why::diagnosis::{diagnose, source_runs};
 
 /// One detected risk.

@@ -1,7 +1,7 @@
 //! Findings about the members' PgBouncers, derived from the facts that the members report.
 use super::{Finding, critical, warning};
+use crate::api::snapshot::Snapshot;
 use crate::cluster::pooler::Health;
-use crate::patroni::snapshot::Snapshot;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut found = Vec::new();

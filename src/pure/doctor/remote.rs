@@ -1,11 +1,11 @@
 //! Findings about the other site: the remote of a standby cluster, or `peer_cluster`.
 use super::{Finding, critical, warning};
+use crate::api::snapshot::Snapshot;
+use crate::api::standby_cluster::leader;
 use crate::cluster::facts::Facts;
 use crate::cluster::standby_cluster::peer::demotion_command;
 use crate::cluster::standby_cluster::remote::RemoteRelation;
 use crate::cluster::standby_cluster::{hold, is_handing_over};
-use crate::patroni::snapshot::Snapshot;
-use crate::patroni::standby_cluster::leader;
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     held_promotion(snapshot).into_iter().chain(poll_findings(snapshot)).collect()

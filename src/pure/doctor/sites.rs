@@ -2,10 +2,10 @@
 use std::collections::BTreeSet;
 
 use super::{Finding, Severity, warning};
+use crate::api::sites::{SiteLoss, losses};
+use crate::api::snapshot::Snapshot;
 use crate::cluster::state::Member;
 use crate::config::SynchronousMode;
-use crate::patroni::sites::{SiteLoss, losses};
-use crate::patroni::snapshot::Snapshot;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let members = || snapshot.view.cluster.members.values();

@@ -237,7 +237,7 @@ fn stalled_reception_is_reported_in_any_replication_state() {
 /// The primary is 100 bytes past the switch point, and the standby has much more WAL on timeline 1.
 #[test]
 fn lag_excludes_wal_beyond_switch_point() {
-    use crate::patroni::{cluster, health};
+    use crate::api::{cluster, health};
     use crate::postgres::wal::timeline_history::Switch;
     // The cases are: waiting for a torn record, reconnecting to get it, and diverged.
     for (timeline, state, replayed) in [(1, None, 100), (2, Some("streaming"), 100), (1, None, 900)]

@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 
 use super::problems::words;
 use super::recent::Records;
+use crate::api::bodies::diagnosis::Cause;
+use crate::api::events::time;
+use crate::api::format::strip_output::shorten;
+use crate::api::snapshot::Snapshot;
 use crate::cluster::Millis;
-use crate::patroni::bodies::diagnosis::Cause;
-use crate::patroni::events::time;
-use crate::patroni::format::strip_output::shorten;
-use crate::patroni::snapshot::Snapshot;
 use crate::problem::{Problem, ResultExt, problem};
 use crate::why::diagnosis::diagnose;
 use excerpt::{Excerpt, FIELD};

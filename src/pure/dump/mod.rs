@@ -14,12 +14,12 @@ pub mod text;
 pub mod timeline;
 mod words;
 
+use super::api::members;
+use super::api::snapshot::Snapshot;
 use super::config::redact::redacted;
 use super::config::{Config, Dynamic, Postgresql};
-use super::patroni::members;
-use super::patroni::snapshot::Snapshot;
 use super::view::{LocalView, View};
-use crate::patroni::standby_cluster;
+use crate::api::standby_cluster;
 use crate::why::diagnosis::with_waits;
 
 /// The dump's schema version. Keys may be added within a version, but never renamed or removed.

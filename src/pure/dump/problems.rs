@@ -6,7 +6,7 @@ use std::fmt::Write;
 use serde::Serialize;
 
 use super::timeline::{Entry, FIRST_FAILURE};
-use crate::patroni::events::time;
+use crate::api::events::time;
 
 /// The number of problems of each severity in the list.
 const LISTED_MAX: usize = 10;

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value};
 
 use super::words::{Vocabulary, has_harmless_form, is_separator, replace_words};
+use crate::api::events;
+use crate::api::format::strip_output::{LINES, without_output};
 use crate::config::public::hide_in_dump;
 use crate::config::redact::HIDDEN;
-use crate::patroni::events;
-use crate::patroni::format::strip_output::{LINES, without_output};
 
 /// The configuration file and the dynamic configuration.
 const CONFIGURATIONS: [&str; 2] = ["/config", "/cluster/config"];

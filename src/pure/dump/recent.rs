@@ -6,10 +6,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::api::events;
+use crate::api::format::strip_output::shorten;
 use crate::cluster::state::ClusterState;
 use crate::config::redact::{redacted, redacted_text};
-use crate::patroni::events;
-use crate::patroni::format::strip_output::shorten;
 
 /// The total size of the newest records, which keep the knowledge and input that a replay needs.
 const COMPLETE_BYTES_MAX: usize = 2 << 20;

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::timeline::Timeline;
+use crate::api::bodies::diagnosis::Diagnosis;
 use crate::config::redact::HIDDEN;
-use crate::patroni::bodies::diagnosis::Diagnosis;
 
 /// A list that would make a line longer than this gets one line for each item.
 const LINE_CHARS_MAX: usize = 100;

@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use super::first_failures::excerpt::{Excerpt, FIELD};
 use super::recent::{LogLine, Logs, Severity, event_key};
+use crate::api::events;
 use crate::cluster::state::{ClusterState, Decision};
-use crate::patroni::events;
 use crate::problem::Problem;
 use crate::replay::history::{History, Transition};
 

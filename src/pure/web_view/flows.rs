@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::charts::{is_final, runs_child};
+use crate::api::snapshot::Snapshot;
 use crate::cluster::Millis;
 use crate::doctor::Finding;
 use crate::flow::any::NODE;
@@ -13,7 +14,6 @@ use crate::flow::cutover::Cutover;
 use crate::flow::node;
 use crate::flow::planned_stop::PlannedStop;
 use crate::machine::Flow as _;
-use crate::patroni::snapshot::Snapshot;
 use crate::view::{MachineView, TransitionView};
 use crate::why::wait::TIMER_SHOWN_S_MAX;
 

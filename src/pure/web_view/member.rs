@@ -6,11 +6,11 @@ use serde_json::Value;
 
 use super::Reports;
 use super::flows::{Flow, Position, Step};
+use crate::api::snapshot::{Snapshot, SyncDuty, valid_sql_facts};
 use crate::cluster::Millis;
 use crate::cluster::facts::{BuildProgress, Facts};
 use crate::flow::any::NODE;
 use crate::flow::replica_build::BASEBACKUP;
-use crate::patroni::snapshot::{Snapshot, SyncDuty, valid_sql_facts};
 use crate::why::diagnosis::diagnose;
 
 #[derive(Debug, Default, Serialize)]

@@ -22,14 +22,14 @@ pub use self::recording::{Recording, recorded_members, recorded_why};
 use self::flows::Step;
 use self::member::MemberData;
 use self::timeline::Timeline;
+use crate::api::admin::cutover;
+use crate::api::format::strip_output;
+use crate::api::snapshot::Snapshot;
+use crate::api::{cluster, members};
 use crate::cluster::Millis;
 use crate::config::redact::redacted;
 use crate::doctor::{self, Finding};
 use crate::dump;
-use crate::patroni::admin::cutover;
-use crate::patroni::format::strip_output;
-use crate::patroni::snapshot::Snapshot;
-use crate::patroni::{cluster, members};
 use crate::why::{self, Explanation};
 
 const PAUSED: &str = "The cluster is paused: there is no automatic failover.";

@@ -1,11 +1,11 @@
 //! Chooses the commands that a diagnosis advises.
+use crate::api::bodies::diagnosis::{Cause, Diagnosis};
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
+use crate::api::standby_cluster::may_rebuild_leader;
 use crate::cluster::consistency::verdict;
 use crate::cluster::divergence::Verdict;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
-use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
-use crate::patroni::standby_cluster::may_rebuild_leader;
 use crate::postgres::state::PgState;
 use crate::why::promotion::Contest;
 

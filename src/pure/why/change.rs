@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use super::loss::{self, DataLoss};
 use super::milestones;
 use super::origin::{grant_before, origin};
+use crate::api::format::units::size;
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::previous::{Previous, title};
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision, Verdict};
-use crate::patroni::format::units::size;
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::stored::event::EventKind;
 
 /// Tolerance for the difference between the wall clocks of two members.

@@ -8,6 +8,9 @@ pub(crate) use self::replica::source_runs;
 use super::advice;
 pub(crate) use super::advice::of_error;
 use super::wait::{self, Wait};
+use crate::api::bodies::diagnosis::Severity::{Critical, Info, Warning};
+use crate::api::bodies::diagnosis::{Cause, Diagnosis};
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::consistency::stuck;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::outage::{Component, Symptom};
@@ -16,9 +19,6 @@ use crate::cluster::failover::health::{self, report};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::Member;
 use crate::cluster::{Millis, RaftId};
-use crate::patroni::bodies::diagnosis::Severity::{Critical, Info, Warning};
-use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::state::PgState;
 
 /// A bootstrap that has run for this time no longer counts as failed.

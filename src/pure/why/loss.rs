@@ -1,11 +1,11 @@
 //! Determines what a change of primary lost. Without evidence, the loss is unknown and never zero.
 use serde::{Deserialize, Serialize};
 
+use crate::api::format::units::size;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::{ClusterState, Decision};
-use crate::patroni::format::units::size;
 use crate::postgres::wal::timeline_history::Switch;
 
 /// What is known about the commits that the new primary lacks.

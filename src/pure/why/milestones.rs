@@ -4,10 +4,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::origin::origin;
+use crate::api::format::strip_output::shorten;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::{ClusterState, Decision};
-use crate::patroni::format::strip_output::shorten;
 use crate::stored::event::{EventKind, restore_text, return_text};
 use crate::stored::guard_event::{GuardEvent, describe};
 

@@ -4,6 +4,12 @@ use serde::{Deserialize, Serialize};
 use super::diagnosis::diagnose;
 use super::promotion::{Contest, phrase};
 use super::wait;
+use crate::api::admin::cutover::advice;
+use crate::api::bodies::diagnosis::{Cause, Diagnosis};
+use crate::api::format::strip_output::without_output;
+use crate::api::format::units::size;
+use crate::api::members::{IF_VOTERS_ARE_LOST, count_votes};
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::RaftId;
 use crate::cluster::facts::candidacy::is_deadlocked;
 use crate::cluster::facts::{DataDirectory, Facts};
@@ -11,12 +17,6 @@ use crate::cluster::failover::eligibility::{Candidate, Ineligible};
 use crate::cluster::standby_cluster::peer::demotion_command;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
-use crate::patroni::admin::cutover::advice;
-use crate::patroni::bodies::diagnosis::{Cause, Diagnosis};
-use crate::patroni::format::strip_output::without_output;
-use crate::patroni::format::units::size;
-use crate::patroni::members::{IF_VOTERS_ARE_LOST, count_votes};
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 
 /// The state of a cluster without a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

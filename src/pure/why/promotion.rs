@@ -3,6 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use crate::api::admin::switchover::{self, Action};
+use crate::api::format::units::size;
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::RaftId;
 use crate::cluster::consistency::must_be_named;
 use crate::cluster::facts::Facts;
@@ -16,9 +19,6 @@ use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::standby_cluster::handover::LACKS_HANDOVER;
 use crate::cluster::state::{FailoverRequest, Verdict};
-use crate::patroni::admin::switchover::{self, Action};
-use crate::patroni::format::units::size;
-use crate::patroni::snapshot::{Snapshot, valid_sql_facts};
 use crate::postgres::wal::lsn::Lsn;
 
 /// Whether one member could be promoted now.

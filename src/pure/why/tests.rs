@@ -2,6 +2,8 @@
 use serde_json::{Value, json};
 
 use super::*;
+use crate::api::format::strip_output;
+use crate::api::{cluster, events};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{self, DataDirectory, Facts};
 use crate::cluster::failover::bounds::saved::SavedPosition;
@@ -15,8 +17,6 @@ use crate::cluster::state::{
 };
 use crate::config::{Config, Dynamic, load};
 use crate::doctor::{self, Finding, Severity};
-use crate::patroni::format::strip_output;
-use crate::patroni::{cluster, events};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
@@ -284,7 +284,7 @@ fn late_failure_of_completed_creation_is_not_shown() {
     let mut made = after(unreachable());
     made.view.cluster.initialize_failure.get_or_insert_default().reason = "no reply".into();
     let is_shown = |made: &Fixture| {
-        [cluster::body, crate::patroni::status::body]
+        [cluster::body, crate::api::status::body]
             .map(|body| !body(&made.snapshot())["surus"]["initialize_failure"].is_null())
     };
     assert_eq!(is_shown(&made), [false; 2]);
@@ -368,7 +368,7 @@ fn lag_behind_saved_position_is_reported_with_failover_command() {
         lsn: Lsn(END + (64 << 20)),
     });
     let finding = format!("{:?}", fixture.finding("no_leader"));
-    let lag = format!("n2 is {} behind", crate::patroni::format::units::size(64 << 20));
+    let lag = format!("n2 is {} behind", crate::api::format::units::size(64 << 20));
     let remedy = "start n1, or accept the loss: `surus ctl failover --candidate n2`";
     assert!(finding.contains(&lag) && finding.contains(remedy), "{finding}");
 }

@@ -5,13 +5,13 @@ mod tests;
 
 use self::states::Exit;
 use super::advice;
+use crate::api::bodies::diagnosis::{Cause, Diagnosis, Severity};
+use crate::api::snapshot::Snapshot;
 use crate::cluster::Millis;
 use crate::cluster::cutover::Step as CutoverStep;
 use crate::cluster::facts::wait::{CommandKind, CommandReport, WaitingFlow};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::progress::{STANDSTILL_SHOWN_S, Step, StepReport, duration};
-use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
-use crate::patroni::snapshot::Snapshot;
 use crate::view::MachineView;
 
 /// The time in one state from which a flow is reported as waiting.

@@ -2,10 +2,10 @@
 use std::sync::LazyLock;
 
 use crate::model::host::Host;
+use surus_pure::api::health;
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::cluster::Millis;
 use surus_pure::config::{Config, load};
-use surus_pure::patroni::health;
-use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 
 /// A node's configuration, whose content is irrelevant here.

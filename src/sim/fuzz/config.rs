@@ -3,9 +3,9 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
+use surus_pure::api::admin::config;
 use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::{Config, Dynamic, effective, load};
-use surus_pure::patroni::admin::config;
 use surus_pure::postgres::guc::settings::{Server, conf_text, parameters};
 use surus_pure::postgres::version::Version;
 

@@ -3,18 +3,18 @@ use std::sync::LazyLock;
 
 use serde_json::{Map, Value, json};
 
+use surus_pure::api::admin::switchover::{self, Action};
+use surus_pure::api::admin::{config, reinit, restart};
+use surus_pure::api::auth::basic;
+use surus_pure::api::format::python_json;
+use surus_pure::api::health::{self, probe};
+use surus_pure::api::snapshot::Snapshot;
+use surus_pure::api::{cluster, failsafe, keys, metrics, standby_cluster, status};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
 use surus_pure::config::{Config, Dynamic, load};
 use surus_pure::dump;
-use surus_pure::patroni::admin::switchover::{self, Action};
-use surus_pure::patroni::admin::{config, reinit, restart};
-use surus_pure::patroni::auth::basic;
-use surus_pure::patroni::format::python_json;
-use surus_pure::patroni::health::{self, probe};
-use surus_pure::patroni::snapshot::Snapshot;
-use surus_pure::patroni::{cluster, failsafe, keys, metrics, standby_cluster, status};
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use super::bytes::Bytes;
+use surus_pure::api::admin::{restart, schedule};
+use surus_pure::api::format::units;
 use surus_pure::cluster::standby_cluster::handover::Token;
-use surus_pure::patroni::admin::{restart, schedule};
-use surus_pure::patroni::format::units;
 use surus_pure::postgres::format::{
     backup_label, basebackup_progress, controldata, postmaster_pid,
 };

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use crate::driver::rest::CONFIG;
 use crate::engine::world::World;
-use surus_pure::patroni::admin::pause::{may_resume, second_primaries};
-use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::api::admin::pause::{may_resume, second_primaries};
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 
 /// Requests a resume on this node as `ctl resume` does: first without names, then naming all second

@@ -2,7 +2,7 @@
 //! model it.
 use super::condition::Condition;
 use super::dump::{Dumped, DumpedMember};
-use surus_pure::patroni::format::units::size;
+use surus_pure::api::format::units::size;
 
 /// A smaller lag or replay backlog is not worth a note.
 const NOTED_BYTES_MIN: u64 = 1 << 20;

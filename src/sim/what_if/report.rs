@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use super::dump::Dumped;
 use super::run::RunResult;
-use surus_pure::patroni::format::units::size;
+use surus_pure::api::format::units::size;
 
 /// Returns one paragraph for each outcome, the most frequent first.
 pub(super) fn report(dumped: &Dumped, results: &[RunResult]) -> String {

@@ -2,8 +2,8 @@
 use std::collections::BTreeSet;
 
 use crate::ctl::client::{Client, base, concurrently, is_listening, listing, parse};
+use surus_pure::api::bodies::status::{Status, Xlog};
 use surus_pure::config::Config;
-use surus_pure::patroni::bodies::status::{Status, Xlog};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
 

@@ -1,17 +1,17 @@
 //! Tests the checks before a switchover, failover, reinitialization or conditional restart.
 use serde_json::{Value, json};
+use surus_pure::api::Answer;
+use surus_pure::api::admin::pause::leader_that_is_down;
+use surus_pure::api::admin::reinit::{self, Reinit};
+use surus_pure::api::admin::restart::{self, Restart};
+use surus_pure::api::admin::switchover::{self, Accepted, Action, check, outcome};
+use surus_pure::api::standby_cluster;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::failover::eligibility::{Candidate, Election};
 use surus_pure::cluster::failover::rank::rank;
 use surus_pure::cluster::state::{Decision, FailoverRequest, Failsafe, Pause, Standby};
 use surus_pure::config::{Dynamic, SynchronousMode};
-use surus_pure::patroni::Answer;
-use surus_pure::patroni::admin::pause::leader_that_is_down;
-use surus_pure::patroni::admin::reinit::{self, Reinit};
-use surus_pure::patroni::admin::restart::{self, Restart};
-use surus_pure::patroni::admin::switchover::{self, Accepted, Action, check, outcome};
-use surus_pure::patroni::standby_cluster;
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::PeerView;

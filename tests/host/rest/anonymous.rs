@@ -209,8 +209,8 @@ fn reading_config_without_secrets_ignores_wrong_password() {
 /// Spec: SEC-26, SEC-34.
 #[test]
 fn secrets_and_weak_password_findings_require_admin_role() {
+    use surus_pure::api::auth::basic;
     use surus_pure::config::{RestRole, RestUser};
-    use surus_pure::patroni::auth::basic;
     let mut node = leader();
     let roles = [RestRole::Viewer, RestRole::Operator, RestRole::Admin];
     let user = |role: RestRole| {

@@ -128,7 +128,7 @@ fn events_are_listed_once_in_chronological_order() {
     node.view.cluster.history = vec![promoted(1), promoted(9)];
     node.view.cluster.decisions = vec![chosen];
     node.view.cluster.events = vec![Event { at: at(5), ..Event::default() }.into()];
-    let summary = surus_pure::patroni::events::body(&node.snapshot());
+    let summary = surus_pure::api::events::body(&node.snapshot());
     let summary = summary.as_array().into_iter().flatten().map(|event| event["at"].clone());
     assert_eq!(summary.collect::<Vec<_>>(), [1, 5, 8].map(at));
 }

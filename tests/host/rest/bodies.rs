@@ -1,11 +1,11 @@
 //! Compares response bodies byte for byte with Patroni's responses.
 use serde_json::{Value, json};
+use surus_pure::api::format::python_json::dumps;
+use surus_pure::api::{cluster, keys, metrics, status};
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::state::{FailoverRequest, Failsafe, HistoryRow, Initialize};
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::dump::assemble;
-use surus_pure::patroni::format::python_json::dumps;
-use surus_pure::patroni::{cluster, keys, metrics, status};
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{Promises, WatchdogView};

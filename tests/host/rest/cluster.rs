@@ -1,10 +1,10 @@
 //! `GET /cluster`.
 use serde_json::{Value, json};
+use surus_pure::api::cluster;
+use surus_pure::api::format::python_json::dumps;
 use surus_pure::cluster::facts::{Phase, RemoteFacts};
 use surus_pure::cluster::state::FailoverRequest;
 use surus_pure::config::SynchronousMode;
-use surus_pure::patroni::cluster;
-use surus_pure::patroni::format::python_json::dumps;
 use surus_pure::postgres::state::PgState;
 
 use super::node::{LEADER_LSN, Node, leader, replica};
@@ -153,7 +153,7 @@ fn standby_cluster_reports_its_remote() {
     assert_eq!(own["problems"][0], "it is another cluster");
     assert_eq!(own["promotion_waits_for"], "waiting for the result of polling the remote");
     let mut node = leader().standby_cluster();
-    assert!(surus_pure::patroni::health::probe::readiness(&node.snapshot(), &Vec::new()));
+    assert!(surus_pure::api::health::probe::readiness(&node.snapshot(), &Vec::new()));
     let remote = RemoteFacts {
         address: "remote:5432".into(),
         answered_by: Some("remote:5432".into()),
@@ -161,5 +161,5 @@ fn standby_cluster_reports_its_remote() {
         ..RemoteFacts::default()
     };
     node.facts().remote = Some(remote.into());
-    assert!(!surus_pure::patroni::health::probe::readiness(&node.snapshot(), &Vec::new()));
+    assert!(!surus_pure::api::health::probe::readiness(&node.snapshot(), &Vec::new()));
 }

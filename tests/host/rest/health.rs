@@ -1,11 +1,11 @@
 //! Tests the health check matrix, which has one row per node state and one column per path.
 use serde_json::json;
+use surus_pure::api::health::{self, probe};
 use surus_pure::cluster::NEVER;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::SqlFailure;
 use surus_pure::cluster::state::{Lease, Pause, Purpose};
 use surus_pure::config::SynchronousMode;
-use surus_pure::patroni::health::{self, probe};
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 

@@ -1,12 +1,12 @@
 //! `GET /metrics`.
 use serde_json::{Value, json};
+use surus_pure::api::{cluster, events, metrics};
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::failover::data_loss::{Found, Loss};
 use surus_pure::cluster::failover::phases::{LeaderChange, Phases};
 use surus_pure::cluster::state::Pause;
 use surus_pure::config::{Dynamic, ServerTls, SynchronousMode};
-use surus_pure::patroni::{cluster, events, metrics};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;

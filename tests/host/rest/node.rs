@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus_pure::cluster::facts::{DataDirectory, Facts};
@@ -10,7 +11,6 @@ use surus_pure::config::{
     Config, Credentials, Ctl, Dynamic, HostPort, Log, PostgresSettings, Raft, RestApi, Secret,
     StandbyCluster, SynchronousMode, Tags, Watchdog,
 };
-use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::view::{LeaseView, LocalView, RaftView, ReceivedFacts, View};

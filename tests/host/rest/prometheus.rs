@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use surus_pure::api::metrics;
+use surus_pure::api::metrics::storage::{self, DirectorySpace};
 use surus_pure::cluster::failover::phases::{LeaderChange, Phases};
-use surus_pure::patroni::metrics;
-use surus_pure::patroni::metrics::storage::{self, DirectorySpace};
 
 use super::node::replica;
 use crate::prerequisite::require;
@@ -41,14 +41,14 @@ fn page() -> String {
     node.local.rest_certificate_ends_at = Some(1_795_332_300);
     let phases = Phases { writable: Some(1_050), ..Phases::default() };
     node.view.cluster.leader_changes.push(LeaderChange { phases, ..LeaderChange::default() });
-    let guard = surus_pure::patroni::metrics::guard::text(&node.snapshot(), &Default::default());
-    let reload = surus_pure::patroni::metrics::last_reload(&node.snapshot(), true);
+    let guard = surus_pure::api::metrics::guard::text(&node.snapshot(), &Default::default());
+    let reload = surus_pure::api::metrics::last_reload(&node.snapshot(), true);
     let passwords = metrics::wrong_passwords(&node.snapshot(), 0);
     let spaces = [DirectorySpace { name: "data", free: 1, size: 2 }];
     let storage = storage::text(&node.snapshot(), &spaces, false)
         + &storage::foreign_timeline(&node.snapshot(), false);
     let backup = storage::last_backup(&node.snapshot(), Some(1))
-        + &surus_pure::patroni::metrics::crashes(&node.snapshot(), 0);
+        + &surus_pure::api::metrics::crashes(&node.snapshot(), 0);
     metrics::text(&node.snapshot(), &[]) + &passwords + &reload + &storage + &backup + &guard
 }
 

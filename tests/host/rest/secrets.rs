@@ -9,9 +9,9 @@ use std::process::Command;
 use serde_json::{Value, json};
 use surus_host::config::{examine, whole};
 use surus_host::log::redact;
+use surus_pure::api::auth::basic;
 use surus_pure::config::redact::{HIDDEN, redacted};
 use surus_pure::config::{Config, Dynamic, key_names};
-use surus_pure::patroni::auth::basic;
 
 use super::live::Live;
 use super::node::leader;

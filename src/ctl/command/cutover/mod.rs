@@ -5,9 +5,9 @@ mod watch;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use surus_pure::patroni::admin::schedule::resolve;
-use surus_pure::patroni::bodies::cluster::Cluster;
-use surus_pure::patroni::bodies::cutover::Plan;
+use surus_pure::api::admin::schedule::resolve;
+use surus_pure::api::bodies::cluster::Cluster;
+use surus_pure::api::bodies::cutover::Plan;
 
 use crate::ctl::args::{Consent, Restore, UpgradePostgresql};
 use crate::ctl::client::{ACTION_WAIT, Client, Response, base, concurrently, decode, parse};

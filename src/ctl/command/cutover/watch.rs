@@ -1,8 +1,8 @@
 //! Prints the progress of a restore or major upgrade until the requested step is over.
 use std::time::{Duration, Instant};
 
-use surus_pure::patroni::bodies::cluster::Cluster;
-use surus_pure::patroni::bodies::cutover::Progress;
+use surus_pure::api::bodies::cluster::Cluster;
+use surus_pure::api::bodies::cutover::Progress;
 
 use crate::ctl::Outcome;
 use crate::ctl::client::{Client, OutageTimer, listing};

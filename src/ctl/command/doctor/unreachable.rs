@@ -1,7 +1,7 @@
 //! Asks the members that the cluster does not reach over Raft whether their daemons are running.
 use crate::ctl::client::{Client, base, decode, local_endpoints, parse};
-use surus_pure::patroni::bodies::cluster::Cluster;
-use surus_pure::patroni::bodies::diagnosis::Cause;
+use surus_pure::api::bodies::cluster::Cluster;
+use surus_pure::api::bodies::diagnosis::Cause;
 
 /// A daemon that responds over REST although it has no quorum.
 pub(super) struct Isolated {

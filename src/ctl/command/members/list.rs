@@ -53,7 +53,7 @@ fn show(client: &Client, task: &Members) -> Outcome {
     select::cluster(client, task.cluster.as_deref())?;
     let body = client.any("/members").and_then(parse)?;
     if task.format == Format::Json {
-        line(&surus_pure::patroni::format::python_json::dumps(&body));
+        line(&surus_pure::api::format::python_json::dumps(&body));
         return Ok(());
     }
     let rows: Vec<Row> = body["members"].as_array().into_iter().flatten().map(row).collect();

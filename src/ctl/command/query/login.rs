@@ -5,8 +5,8 @@ use crate::ctl::args::Query;
 use crate::ctl::{Outcome, prompt};
 use surus_host::postgres::Connection;
 use surus_host::postgres::client::libpq_defaults::with_home_files;
+use surus_pure::api::bodies::cluster::Row;
 use surus_pure::config::{HostPort, Secret};
-use surus_pure::patroni::bodies::cluster::Row;
 
 /// User, password, database and SSL mode, resolved by libpq's rules: command-line options, then
 /// PGUSER and related variables, then ~/.pgpass. Empty values are treated as unset.

@@ -6,8 +6,8 @@ use crate::ctl::args::{Dsn, Format, RoleChoice};
 use crate::ctl::client::{Client, parse};
 use crate::ctl::render::table::{self, line};
 use crate::ctl::select::{self, Member};
+use surus_pure::api::bodies::cluster::{Cluster, Row};
 use surus_pure::config::HostPort;
-use surus_pure::patroni::bodies::cluster::{Cluster, Row};
 use surus_pure::problem::ResultExt;
 
 /// The time in seconds after which a client tries the next host. It is libpq's minimum.

@@ -3,10 +3,10 @@ use std::collections::BTreeMap;
 
 use super::condition::Condition;
 use crate::ctl::render::units;
+use surus_pure::api::bodies::cluster::{Cluster, Lag, MemberDetails};
+use surus_pure::api::bodies::status::{self, Sender};
 use surus_pure::cluster::rollout::readiness::{self, Replica};
 use surus_pure::config::{Dynamic, Tags};
-use surus_pure::patroni::bodies::cluster::{Cluster, Lag, MemberDetails};
-use surus_pure::patroni::bodies::status::{self, Sender};
 
 /// The responses that one poll has collected.
 #[derive(Debug, Default)]

@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use surus_pure::patroni::bodies::diagnosis::Diagnosis;
-use surus_pure::patroni::format::units::size;
+use surus_pure::api::bodies::diagnosis::Diagnosis;
+use surus_pure::api::format::units::size;
 use surus_pure::why::milestones::GuardAction;
 use surus_pure::why::{Change, Check, DryRun, Explanation, Outage, OutageKind, Promotion};
 

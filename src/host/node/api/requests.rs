@@ -18,14 +18,14 @@ use crate::node::standby_cluster::remote_monitor;
 use crate::node::task::{Scope, detach, during};
 use crate::os::clock;
 use crate::rest::handle::{Request, propose_wait_ms};
+use surus_pure::api::admin::restart::STARTED;
+use surus_pure::api::standby_cluster::may_rebuild_leader;
 use surus_pure::cluster::state::FailoverRequest;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::consensus::io::Input;
 use surus_pure::doctor::preflight::{Action, Report};
 use surus_pure::dump;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::admin::restart::STARTED;
-use surus_pure::patroni::standby_cluster::may_rebuild_leader;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::{Problem, problem};
 

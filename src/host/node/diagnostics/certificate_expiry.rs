@@ -9,8 +9,8 @@ use crate::node::diagnostics::certificate_renewal::Renewal;
 use crate::node::state::expiry_warnings::ExpiryWarnings;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
+use surus_pure::api::metrics::certificates;
 use surus_pure::config::Config;
-use surus_pure::patroni::metrics::certificates;
 use surus_pure::problem::Problem;
 
 /// Interval at which the certificate files are read if nothing has changed.

@@ -8,9 +8,9 @@ use crate::node::NodeContext;
 use crate::node::provision::preflight;
 use crate::node::task::{Scope, detach, during};
 use crate::os::clock;
+use surus_pure::api::admin::restart;
 use surus_pure::doctor::preflight::Action;
 use surus_pure::node::requests::scheduled_restart::{Decision, Schedule, ServerRun};
-use surus_pure::patroni::admin::restart;
 
 /// Returns the time until the scheduled restart, 0 if it is overdue, or `None` if there is none.
 pub(super) fn restart_due_in_ms(context: &NodeContext) -> Option<u64> {

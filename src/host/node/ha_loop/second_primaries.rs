@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
-use surus_pure::patroni::admin::pause::second_primaries;
+use surus_pure::api::admin::pause::second_primaries;
 use surus_pure::problem::Problem;
 
 #[derive(Default)]

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use tracing::Level;
 
+use surus_pure::api::format::strip_output::with_last_output;
 use surus_pure::backoff::{Backoff, Conditions, Limits};
 use surus_pure::cluster::Millis;
-use surus_pure::patroni::format::strip_output::with_last_output;
 use surus_pure::why::wait::Wait;
 
 const INTERVALS: Limits = Limits { first_ms: 60_000, longest_ms: 3_600_000 };

@@ -10,11 +10,11 @@ use crate::os::fs::Files;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::storage::durable::reserve;
+use surus_pure::api::metrics::storage::DirectorySpace;
 use surus_pure::cluster::slots::retention::Space;
 use surus_pure::config::Config;
 use surus_pure::doctor::disk::{DATA, RAFT, WAL, full_notice};
 use surus_pure::doctor::{Disk, Trend};
-use surus_pure::patroni::metrics::storage::DirectorySpace;
 use surus_pure::problem::Problem;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(60);

@@ -9,12 +9,12 @@ use crate::node::slots::logical;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::postgres::Server;
+use surus_pure::api::format::units;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
 use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::retention::{Space, WalUse, retained_alone, retains_old_wal};
 use surus_pure::node::slots::release::{Shortage, Verdict};
 use surus_pure::node::slots::{Node, Slots, keeps_unused_slots, release};
-use surus_pure::patroni::format::units;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The interval of [`WalRelease`] while a slot retains old WAL. `loop_wait` may be much longer.

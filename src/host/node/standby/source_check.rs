@@ -12,6 +12,7 @@ use crate::node::{NodeContext, source};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use surus_pure::api::standby_cluster::advice_to_rebuild_leader;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
@@ -22,7 +23,6 @@ use surus_pure::node::source_check::archive::{
 use surus_pure::node::source_check::fault::Reported;
 use surus_pure::node::source_check::{Checks, Replayed};
 use surus_pure::operation::Source;
-use surus_pure::patroni::standby_cluster::advice_to_rebuild_leader;
 use surus_pure::postgres::restore::missing_wal::may_sample;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};

@@ -1,5 +1,5 @@
 //! Reads the catalogs of all databases for a restore or major upgrade.
-use surus_pure::patroni::admin::cutover::losses::Inventory;
+use surus_pure::api::admin::cutover::losses::Inventory;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use super::bytes;

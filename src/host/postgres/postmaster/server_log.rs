@@ -19,7 +19,7 @@ use crate::postgres::process::command::{TAIL_LINES, quoted};
 use crate::postgres::{Server, ServerLog};
 use crate::state_files;
 use lines::{is_fatal, public_lines, text_of};
-use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
+use surus_pure::api::format::strip_output::{EXITED, KILLED};
 use surus_pure::postgres::format::log_line::UNKNOWN;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -430,7 +430,7 @@ mod tests {
         );
         assert_eq!(error, format!("{public}: private"));
         let mut published = serde_json::Value::from(error);
-        surus_pure::patroni::format::strip_output::remove(&mut published);
+        surus_pure::api::format::strip_output::remove(&mut published);
         assert_eq!(published, public);
     }
 

@@ -31,9 +31,9 @@ use crate::progress::RunningStep;
 use crate::progress::commands::RunningCommand;
 use group::{Group, watch};
 use measure::{IndirectWork, Meter};
+use surus_pure::api::format::strip_output::TIMED_OUT;
 use surus_pure::cluster::facts::wait::{CommandKind, CommandReport};
 use surus_pure::config::command_words;
-use surus_pure::patroni::format::strip_output::TIMED_OUT;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 pub use output::{OnLine, Output, Stream, TAIL_LINES, quoted};

@@ -16,9 +16,9 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::server::unix_socket::{self, Local};
 use crate::rest::{Certified, Encrypted, current};
+use surus_pure::api::auth::basic::{self, Refusal};
 use surus_pure::config::value::cidr::Network;
 use surus_pure::config::{RestApi, RestRole, VerifyClient};
-use surus_pure::patroni::auth::basic::{self, Refusal};
 
 const REMOTE_CHANGE_REFUSED: &str = "without restapi.authentication, changes are accepted only from this host and from members, \
      and not through a proxy; set restapi.authentication or restapi.allowlist";

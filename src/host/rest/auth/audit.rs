@@ -14,9 +14,9 @@ use crate::os::rng::random_id;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::{dispatch_change, segment, snapshot};
+use surus_pure::api::events;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::events::{Event, Operator};
-use surus_pure::patroni::events;
 
 /// The part of a request body that describes the change, as parsed by its handler.
 pub struct RequestedChange(pub Map<String, Value>);

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use crate::log::{self, Queue};
 use crate::state_files::AUDIT;
+use surus_pure::api::events;
+use surus_pure::api::format::python_json;
 use surus_pure::cluster::state::events::Event;
 use surus_pure::config::Config;
-use surus_pure::patroni::events;
-use surus_pure::patroni::format::python_json;
 
 /// Size in bytes at which the file is rotated. One old file is kept.
 const BYTES_MAX: usize = 1 << 20;

@@ -17,7 +17,7 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::segment;
 use crate::rest::server::connection_limit::network_of;
-use surus_pure::patroni::auth::roles::depends_on_login;
+use surus_pure::api::auth::roles::depends_on_login;
 
 /// Maximum requests per second from one address or IPv6 network. It applies separately to health
 /// checks and to all other requests.

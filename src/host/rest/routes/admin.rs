@@ -15,15 +15,15 @@ use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request, propose_wait_ms};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
+use surus_pure::api::admin::{config, fields, hba_check, pause, reinit, restart};
+use surus_pure::api::auth::roles;
+use surus_pure::api::{Answer, standby_cluster};
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::state::config_patch::difference;
 use surus_pure::config::RestRole;
 use surus_pure::config::dynamic::default_ttl;
 use surus_pure::config::public;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::admin::{config, fields, hba_check, pause, reinit, restart};
-use surus_pure::patroni::auth::roles;
-use surus_pure::patroni::{Answer, standby_cluster};
 use surus_pure::problem::{Problem, problem};
 use surus_pure::view::View;
 

@@ -9,8 +9,8 @@ use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
 use crate::rest_client::{Client, base};
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::config::Config;
-use surus_pure::patroni::snapshot::Snapshot;
 use surus_pure::postgres::guc::entries::{Effect, effect_of};
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);

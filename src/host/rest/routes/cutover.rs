@@ -3,10 +3,10 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::json;
+use surus_pure::api::admin::cutover::losses::{self, Inventory};
+use surus_pure::api::admin::{cutover, fields};
 use surus_pure::cluster::cutover::Change;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::patroni::admin::cutover::losses::{self, Inventory};
-use surus_pure::patroni::admin::{cutover, fields};
 
 use super::admin::propose;
 use super::time_zone;

@@ -10,9 +10,9 @@ use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
+use surus_pure::api::admin::fields;
+use surus_pure::api::standby_cluster::end_of_wal;
 use surus_pure::config::Dynamic;
-use surus_pure::patroni::admin::fields;
-use surus_pure::patroni::standby_cluster::end_of_wal;
 
 const POLL_TIMEOUT: Duration = Duration::from_secs(8);
 

@@ -4,7 +4,7 @@ use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
-use surus_pure::patroni::failsafe;
+use surus_pure::api::failsafe;
 
 /// Promises not to become leader while the requesting leader continues, or refuses with a reason.
 pub async fn promise(handle: &Handle, body: Body<'_>) -> Reply {

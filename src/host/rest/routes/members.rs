@@ -16,11 +16,11 @@ use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
+use surus_pure::api::admin::{fields, upgrade};
+use surus_pure::api::arbiter;
+use surus_pure::api::members::{self, Removal};
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::patroni::admin::{fields, upgrade};
-use surus_pure::patroni::arbiter;
-use surus_pure::patroni::members::{self, Removal};
 use surus_pure::view::View;
 
 /// Timeout for the arbiter to carry out a request. It checks every few hundred milliseconds, and

@@ -13,16 +13,16 @@ use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
 use crate::rest_client::{Client, base};
+use surus_pure::api::Answer;
+use surus_pure::api::admin::reinit;
+use surus_pure::api::admin::switchover::preflight::{members_to_check, required_candidate};
+use surus_pure::api::admin::switchover::{self, Accepted, Action, site};
+use surus_pure::api::cluster;
+use surus_pure::api::format::strip_output;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::config::Config;
 use surus_pure::doctor::preflight::Report;
 use surus_pure::operation::ReinitOptions;
-use surus_pure::patroni::Answer;
-use surus_pure::patroni::admin::reinit;
-use surus_pure::patroni::admin::switchover::preflight::{members_to_check, required_candidate};
-use surus_pure::patroni::admin::switchover::{self, Accepted, Action, site};
-use surus_pure::patroni::cluster;
-use surus_pure::patroni::format::strip_output;
 use surus_pure::why;
 
 /// How long a switchover waits for a member's check. The primary accepts writes in the meantime.

@@ -13,15 +13,15 @@ use crate::rest::auth::lockout;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
+use surus_pure::api::admin::{config, rollout};
+use surus_pure::api::auth::tokens;
+use surus_pure::api::format::strip_output;
+use surus_pure::api::health::{self, probe};
+use surus_pure::api::{cluster, events, keys, members, metrics, status};
 use surus_pure::config::public;
 use surus_pure::consensus::recovery::snapshot_file::Saved;
 use surus_pure::flow::replica_build::ReplicaBuild;
 use surus_pure::machine::Flow;
-use surus_pure::patroni::admin::{config, rollout};
-use surus_pure::patroni::auth::tokens;
-use surus_pure::patroni::format::strip_output;
-use surus_pure::patroni::health::{self, probe};
-use surus_pure::patroni::{cluster, events, keys, members, metrics, status};
 use surus_pure::why;
 use surus_pure::{doctor, dump};
 
@@ -68,7 +68,7 @@ pub async fn get(handle: &Handle, segment: &str, path: &str, query: &str) -> Rep
                     Reply::json(200, &tokens::body(&snapshot.view.cluster, clock::epoch_s()))
                 }
                 "history" if query.iter().any(|(key, _)| key == WITH_CUTOVERS) => {
-                    Reply::json(200, &surus_pure::patroni::history::with_cutovers(snapshot))
+                    Reply::json(200, &surus_pure::api::history::with_cutovers(snapshot))
                 }
                 "history" => Reply::json(200, &cluster::history(snapshot)),
                 "leader-changes" => Reply::json(200, &cluster::leader_changes(snapshot)),
@@ -236,7 +236,7 @@ fn key(handle: &Handle, path: &str) -> Reply {
 }
 
 /// Returns this node's replica build: its progress, and its state machine with the last attempts.
-pub(super) fn replica_build(snapshot: &surus_pure::patroni::snapshot::Snapshot) -> Value {
+pub(super) fn replica_build(snapshot: &surus_pure::api::snapshot::Snapshot) -> Value {
     let build = snapshot.facts().and_then(|facts| facts.build.as_ref());
     let machine = snapshot.local.machines.iter().find(|machine| machine.flow == ReplicaBuild::ID);
     json!({"name": snapshot.config.name, "state": snapshot.state_text(), "build": build,

@@ -10,9 +10,9 @@ use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
+use surus_pure::api::admin::rollout;
 use surus_pure::cluster::rollout::Change;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::patroni::admin::rollout;
 
 /// How long a request waits for the members to apply a configuration that has just been changed.
 const CONFIGURATION_WAIT: Duration = Duration::from_secs(5);

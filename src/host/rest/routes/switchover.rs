@@ -12,10 +12,10 @@ use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
+use surus_pure::api::Answer;
+use surus_pure::api::admin::switchover::{self, Accepted, Action};
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::config::POLL_MS_MAX;
-use surus_pure::patroni::Answer;
-use surus_pure::patroni::admin::switchover::{self, Accepted, Action};
 use surus_pure::problem::Problem;
 
 /// Time after which a request that has not appeared in any view is treated as finished. Views can

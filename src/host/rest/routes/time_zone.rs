@@ -3,7 +3,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde_json::{Map, Value};
 
-use surus_pure::patroni::admin::schedule;
+use surus_pure::api::admin::schedule;
 
 /// Replaces the time at `key` with its ISO 8601 form if it has a zone that this host knows. Any
 /// other value is left for the validation of the request.

@@ -5,8 +5,8 @@ use crate::rest::body::Body;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
+use surus_pure::api::auth::tokens;
 use surus_pure::cluster::state::command::{Command, Outcome};
-use surus_pure::patroni::auth::tokens;
 
 /// Adds a token to the Raft log. The response lists the members to include in the printed token.
 pub async fn issue(handle: &Handle, body: Body<'_>) -> Reply {

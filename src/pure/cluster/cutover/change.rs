@@ -4,8 +4,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::{Job, Restored};
+use crate::api::format::strip_output::shorten;
 use crate::cluster::state::CopyId;
-use crate::patroni::format::strip_output::shorten;
 
 /// The most characters of an error message that are replicated.
 const PROBLEM_CHARS_MAX: usize = 2000;

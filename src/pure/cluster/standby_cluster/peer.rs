@@ -5,11 +5,11 @@
 //! result as [`Facts::remote`].
 use super::activity::UnlistedPrimary;
 use super::remote::RemoteRelation;
+use crate::api::format::units::size;
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, RemoteFacts};
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::{Dynamic, StandbyCluster};
-use crate::patroni::format::units::size;
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 

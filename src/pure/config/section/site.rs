@@ -86,10 +86,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::api::admin::config::check_values;
     use crate::config::parse::diagnostics::Fault;
     use crate::config::reload_diff::{Effect, change};
     use crate::config::{Config, Dynamic, load};
-    use crate::patroni::admin::config::check_values;
 
     fn witness(lines: &str, variable: &str) -> Result<Config, Vec<Fault>> {
         let text = format!(

@@ -1,9 +1,9 @@
 //! Findings about a restore or major upgrade, and the remedies that it changes.
+use crate::api::admin::cutover::status;
+use crate::api::bodies::cutover::Progress;
+use crate::api::snapshot::Snapshot;
 use crate::cluster::cutover::Stage;
 use crate::doctor::{Finding, warning};
-use crate::patroni::admin::cutover::status;
-use crate::patroni::bodies::cutover::Progress;
-use crate::patroni::snapshot::Snapshot;
 
 /// The findings about a member whose usual remedy is to restart it.
 const REPAIRED_ON_REQUEST: [&str; 2] = ["not_listening", "pending_restart"];

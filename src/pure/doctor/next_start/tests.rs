@@ -1,10 +1,10 @@
 use serde_json::json;
 
 use super::*;
+use crate::api::snapshot::Snapshot;
 use crate::cluster::facts::failure::FailureKind;
 use crate::doctor::tests::{Fixture, NOW, fixture, found, ids};
 use crate::doctor::{diagnosed, findings};
-use crate::patroni::snapshot::Snapshot;
 use crate::postgres::state::PgState;
 use crate::why::diagnosis::of_error;
 

@@ -1,15 +1,15 @@
 //! Tests what a node reports and accepts in a cluster with sites.
 use serde_json::{Value, json};
 
+use crate::api::admin::switchover::{Action, check};
+use crate::api::sites::losses;
+use crate::api::snapshot::Snapshot;
+use crate::api::{cluster, keys, members, metrics, status};
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::{Member, Pause, Sync};
 use crate::config::Dynamic;
 use crate::doctor::Severity;
 use crate::doctor::tests::{Fixture, NOW, fixture, found};
-use crate::patroni::admin::switchover::{Action, check};
-use crate::patroni::sites::losses;
-use crate::patroni::snapshot::Snapshot;
-use crate::patroni::{cluster, keys, members, metrics, status};
 
 /// Returns three members in these sites (empty for none). n1 is the leader.
 fn placed(sites: [&str; 3], config: &Value) -> Fixture {

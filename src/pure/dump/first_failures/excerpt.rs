@@ -2,11 +2,11 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::api::events::time;
+use crate::api::format::strip_output::shorten;
 use crate::config::redact::redacted_text;
 use crate::dump::publish::hide_private;
 use crate::dump::recent::{LogLine, Logs, Records};
-use crate::patroni::events::time;
-use crate::patroni::format::strip_output::shorten;
 
 /// The field of a dump that has the excerpts.
 pub(in crate::dump) const FIELD: &str = "first_failures";

@@ -3,9 +3,9 @@ use serde::{Deserialize, Serialize};
 
 use super::choice::configured_name;
 use super::{BASEBACKUP, ReplicaBuild};
+use crate::api::format::strip_output::shorten;
 use crate::chart::Name;
 use crate::machine::Input;
-use crate::patroni::format::strip_output::shorten;
 
 /// The maximum number of failures that are retained and shown.
 const FAILURES_MAX: usize = 10;

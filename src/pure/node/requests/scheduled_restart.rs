@@ -2,9 +2,9 @@
 use jiff::Timestamp;
 use serde_json::Value;
 
+use crate::api::admin::restart::STARTED;
 use crate::cluster::Millis;
 use crate::cluster::failover::schedule::is_stale;
-use crate::patroni::admin::restart::STARTED;
 
 /// Retry interval for a due restart while the facts about the server are still unknown.
 pub const FACTS_RETRY_MS: Millis = 200;
@@ -54,7 +54,7 @@ impl Schedule<'_> {
     }
 
     /// Decides about a restart that is due. `meets_conditions` is the result of
-    /// [`crate::patroni::admin::restart::applies`].
+    /// [`crate::api::admin::restart::applies`].
     pub fn decide(&self, meets_conditions: bool) -> Decision {
         if self.is_overdue() {
             Decision::Drop("is long overdue")

@@ -1,12 +1,12 @@
 //! Explains why a replica has no data, has other data than the primary, or does not stream.
+use crate::api::bodies::diagnosis::{Cause, Diagnosis, Severity};
+use crate::api::snapshot::Snapshot;
+use crate::api::standby_cluster::advice_to_rebuild_leader;
 use crate::cluster::consistency::{Contradiction, stuck};
 use crate::cluster::facts::failure::FailureKind::{BuildStalled, Other, Streaming, WalRemoved};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{BuildProgress, DataDirectory, Facts, Phase};
 use crate::cluster::slots::cascade::upstream_chain;
-use crate::patroni::bodies::diagnosis::{Cause, Diagnosis, Severity};
-use crate::patroni::snapshot::Snapshot;
-use crate::patroni::standby_cluster::advice_to_rebuild_leader;
 use crate::postgres::state::PgState;
 use crate::why::advice;
 

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use crate::engine::world::World;
 use crate::model::host::Host;
+use surus_pure::api::admin::pause::non_leader_primaries;
 use surus_pure::cluster::{Millis, RaftId};
-use surus_pure::patroni::admin::pause::non_leader_primaries;
 
 /// Two heartbeat intervals plus message latency, in ms.
 const REPORT_MS: Millis = 2_500;

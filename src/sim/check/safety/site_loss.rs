@@ -4,8 +4,8 @@ use crate::driver::rest::CONFIG;
 use crate::engine::world::World;
 use crate::model::client::Commit;
 use crate::model::host::Host;
-use surus_pure::patroni::sites::losses;
-use surus_pure::patroni::snapshot::Snapshot;
+use surus_pure::api::sites::losses;
+use surus_pure::api::snapshot::Snapshot;
 use surus_pure::view::LocalView;
 
 /// Reports a commit that only `site` has, although an up-to-date node claims otherwise. The check

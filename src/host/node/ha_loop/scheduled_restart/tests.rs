@@ -3,10 +3,10 @@ use serde_json::json;
 
 use super::*;
 use crate::node::testing::FakeNode;
+use surus_pure::api::admin::restart::STARTED;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
 use surus_pure::cluster::state::Pause;
 use surus_pure::node::requests::scheduled_restart::FACTS_RETRY_MS;
-use surus_pure::patroni::admin::restart::STARTED;
 
 /// An operator who has paused the cluster or restarted PostgreSQL in the meantime no longer expects
 /// the restart.

@@ -7,7 +7,7 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 
 use super::last_lines::LastLines;
 use crate::log::redact;
-use surus_pure::patroni::format::strip_output::{EXITED, KILLED};
+use surus_pure::api::format::strip_output::{EXITED, KILLED};
 use surus_pure::problem::{Problem, problem};
 
 /// Number of lines kept for the error message.
