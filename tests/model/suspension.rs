@@ -8,7 +8,7 @@
 use stateright::{Checker, Model, Property};
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
-use surus_pure::suspension::{Action, DAEMON_WAIT_MS, Order, Poll, StopReason, Suspension};
+use surus_pure::suspension::{Action, DAEMON_WAIT_MS, GuardOrder, Poll, StopReason, Suspension};
 
 const STEP_MS: Millis = DAEMON_WAIT_MS;
 const STEPS: u64 = 7;
@@ -44,7 +44,7 @@ struct ModelState {
     now: Millis,
     server: Server,
     grant: Grant,
-    order: Order,
+    order: GuardOrder,
     suspension: Option<Suspension>,
     daemon_exited_at: Option<Millis>,
     has_guard: bool,
@@ -67,7 +67,7 @@ enum Step {
     EndLease,
     ArmForNextLease,
     Disarm,
-    Give(Order),
+    Give(GuardOrder),
     DaemonExitsOrStarts,
     Continue,
 }
@@ -148,7 +148,7 @@ impl Model for SuspensionModel {
             now: 0,
             server: Server::Running,
             grant: Grant::new(EPOCH, STEP_MS),
-            order: Order::INITIAL,
+            order: GuardOrder::INITIAL,
             suspension: None,
             daemon_exited_at: None,
             has_guard: true,
@@ -162,9 +162,9 @@ impl Model for SuspensionModel {
         use Step::*;
         steps.extend([TimePasses, GuardPolls, GuardExits, Acknowledge, ReceiveDeadline, EndLease]);
         steps.extend([ArmForNextLease, Disarm, DaemonExitsOrStarts, Continue, SuspensionCompletes]);
-        steps.push(Give(Order::Suspend { limit_ms: LIMIT_MS }));
+        steps.push(Give(GuardOrder::Suspend { limit_ms: LIMIT_MS }));
         steps.extend(
-            [StopReason::LeaseEnded, StopReason::Requested].map(|it| Give(Order::Stop(it))),
+            [StopReason::LeaseEnded, StopReason::Requested].map(|it| Give(GuardOrder::Stop(it))),
         );
     }
 

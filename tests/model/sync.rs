@@ -28,7 +28,7 @@ use surus_pure::consensus::io::Outbox;
 use surus_pure::consensus::peers::gossip::Gossip;
 use surus_pure::flow::node::{Event, Node};
 use surus_pure::machine::{Input, Machine, Record};
-use surus_pure::node::situation::{OperatorRequests, Situation, Sources, compute};
+use surus_pure::node::situation::{Requests, Situation, Sources, compute};
 use surus_pure::operation::Report;
 use surus_pure::postgres::guc::sync_standby_names;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -117,7 +117,7 @@ impl SyncModel {
             heard: &reports,
             silent: Vec::new(),
             disconnected: Vec::new(),
-            requests: OperatorRequests::default(),
+            requests: Requests::default(),
             methods: Vec::new(),
             postmaster_alive: true,
             data_is_gone: false,

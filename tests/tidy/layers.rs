@@ -31,8 +31,8 @@ const SHARED: &[&str] = &[
     "host/node/task",
 ];
 
-const FLOWS: &str = "bootstrap cluster_init cutover demote node promote rejoin replica_build \
-                     restart rollout standby standby_leader switchover";
+const FLOWS: &str = "bootstrap cluster_init cutover demote node planned_stop promote rejoin \
+                     replica_build restart rollout standby standby_leader switchover";
 
 const PURE: Rows = &[
     ("postgres", "config keepalive"),

@@ -26,7 +26,7 @@ const COLUMNS: [Column; 3] =
     [Column::left("condition"), Column::left("holds"), Column::left("missing")];
 
 /// A condition and the reasons why it does not hold.
-type Verdict<'a> = (&'a Condition, Vec<String>);
+type ConditionResult<'a> = (&'a Condition, Vec<String>);
 
 pub fn wait(client: &Client, task: &Wait) -> Outcome {
     let (started, mut steps) = (Instant::now(), StepWatch::begin());
@@ -61,7 +61,7 @@ fn check<'a>(
     client: &Client,
     conditions: &'a [Condition],
     steps: &mut StepWatch,
-) -> Vec<Verdict<'a>> {
+) -> Vec<ConditionResult<'a>> {
     let needs_replicas = conditions.iter().any(|it| !matches!(it, Condition::Leader(_)));
     let observation = observe(client, needs_replicas);
     if let Ok(Observation { cluster, .. }) = &observation {
@@ -105,13 +105,13 @@ fn status(client: &Client, member: &Member) -> Result<Status, Problem> {
     Ok(Status { leads: response.code == 200, body })
 }
 
-fn row((condition, missing): &Verdict) -> Row {
+fn row((condition, missing): &ConditionResult) -> Row {
     let cells = json!({"condition": condition.to_string(), "holds": missing.is_empty(),
         "missing": missing});
     cells.as_object().cloned().unwrap_or_default()
 }
 
-fn failure(verdicts: &[Verdict], timeout_s: u64) -> String {
+fn failure(verdicts: &[ConditionResult], timeout_s: u64) -> String {
     let mut text = match timeout_s {
         0 => String::from("the conditions are not met"),
         _ => format!("the conditions were not met within {timeout_s} s"),

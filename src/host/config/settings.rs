@@ -8,7 +8,7 @@ use crate::os::account::Account;
 use crate::os::fs::Files;
 use crate::os::rng::random_id;
 use crate::postgres::Server;
-use crate::postgres::conf::validate::{Scope, Subject, Verdict};
+use crate::postgres::conf::validate::{Scope, SettingsCheck, Subject};
 use surus_pure::config::dynamic::effective::dynamic_first;
 use surus_pure::config::{Config, CreateMethod, Dynamic, PostgresSettings, Postgresql, effective};
 use surus_pure::postgres::guc::entries::{
@@ -65,7 +65,7 @@ async fn check(
     own: &Postgresql,
 ) -> Result<Vec<Refused>, Problem> {
     let segment_bytes = server.control().await.unwrap_or_default().wal_segment_bytes;
-    let (mut found, mut verdict) = (nested_values(&own.settings), Verdict::default());
+    let (mut found, mut verdict) = (nested_values(&own.settings), SettingsCheck::default());
     for entries in &entry_sets(config, own, server.version().await?) {
         let (scope, base) = (Scope::Portable, own.custom_conf.as_deref());
         let subject = Subject { entries, scope, segment_bytes, base };

@@ -237,10 +237,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use surus_pure::cluster::state::{Initialize, Member, Verdict};
+    use surus_pure::cluster::state::{Initialize, Member, MemberVerdict};
 
     fn decision(epoch: u64, winner: Option<&str>) -> Decision {
-        let verdict = Verdict {
+        let verdict = MemberVerdict {
             member: "c".into(),
             outcome: "refused".into(),
             rule: "lags".into(),

@@ -10,7 +10,7 @@ use super::suspension_record::{State, SuspensionRecord};
 use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::guard::Grant;
 use surus_pure::suspension::episode::{Cause, Episode, Evidence};
-use surus_pure::suspension::{Order, Poll, StopReason, Suspension};
+use surus_pure::suspension::{GuardOrder, Poll, StopReason, Suspension};
 
 /// Poll interval until the suspension is complete.
 const INCOMPLETE_INTERVAL: Duration = Duration::from_millis(1);
@@ -26,7 +26,7 @@ pub(super) struct Suspender {
     /// Whether the freezer still holds a process that should run or exit.
     is_releasing: bool,
     /// The order at the current poll.
-    order: Order,
+    order: GuardOrder,
     /// The grant at the previous poll, and the time at which the current poll was due.
     expected: Option<(Grant, Millis)>,
     /// The time for which the guard could not run since the deadline last moved.
@@ -42,7 +42,7 @@ impl Suspender {
             suspension: None,
             episode: None,
             is_releasing: false,
-            order: Order::INITIAL,
+            order: GuardOrder::INITIAL,
             expected: None,
             stall_ms: 0,
             daemon_exited_at: None,
@@ -50,7 +50,13 @@ impl Suspender {
     }
 
     /// Takes the observations of one poll.
-    pub(super) fn observe(&mut self, order: Order, grant: Grant, has_daemon: bool, now: Millis) {
+    pub(super) fn observe(
+        &mut self,
+        order: GuardOrder,
+        grant: Grant,
+        has_daemon: bool,
+        now: Millis,
+    ) {
         self.order = order;
         let exited_at = self.daemon_exited_at.unwrap_or(now);
         self.daemon_exited_at = (!has_daemon).then_some(exited_at);
@@ -91,7 +97,7 @@ impl Suspender {
         scan: &Scan,
         postmaster: Pid,
     ) -> bool {
-        let is_ordered = matches!(self.order, Order::Suspend { .. }) && !self.is_releasing;
+        let is_ordered = matches!(self.order, GuardOrder::Suspend { .. }) && !self.is_releasing;
         let is_due = is_ordered && !self.freezer.is_prepared_for(postmaster);
         if is_due {
             self.freezer.prepare(scan, postmaster);

@@ -13,7 +13,7 @@ use surus_pure::consensus::Consensus;
 use surus_pure::consensus::lease::arithmetic::renew_every;
 use surus_pure::suspension::episode::{Episode, Totals};
 use surus_pure::suspension::order::order;
-use surus_pure::suspension::{Order, StopReason, complete_by};
+use surus_pure::suspension::{GuardOrder, StopReason, complete_by};
 
 /// The time in ms for which the daemon still waits when the guard should have acted. After that, the
 /// daemon stops PostgreSQL itself, in what remains of the lease's margin.
@@ -67,7 +67,7 @@ impl Guard {
 
     /// Gives an order without consensus.
     #[cfg(feature = "testing")]
-    pub fn give_order(&self, order: Order) {
+    pub fn give_order(&self, order: GuardOrder) {
         self.page.suspension.give(order);
         self.page.notify();
     }
@@ -86,7 +86,7 @@ impl Guard {
             let is_due = self.page.grant().is_expired(clock::now());
             is_due && record.state() == State::Running && !self.is_exited()
         };
-        if matches!(record.order(), Order::Suspend { .. }) && is_undecided() {
+        if matches!(record.order(), GuardOrder::Suspend { .. }) && is_undecided() {
             self.page.notify();
             let (now, lead_ms) = (clock::now(), self.page.lead_ms.load(SeqCst));
             let due = complete_by(self.page.grant().deadline(), lead_ms, now) + OVERDUE_MS_MAX;
@@ -109,7 +109,7 @@ impl Guard {
 
     /// Makes the guard stop PostgreSQL once the deadline has passed, until it is armed again.
     pub(crate) fn forbid_suspension(&self) {
-        self.page.suspension.give(Order::Stop(StopReason::Requested));
+        self.page.suspension.give(GuardOrder::Stop(StopReason::Requested));
     }
 
     /// Keeps the finished episodes for [`take_episodes`]. Call this before the guard is dropped.

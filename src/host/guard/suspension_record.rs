@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use surus_pure::cluster::Millis;
 use surus_pure::suspension::episode::{Cause, Episode};
-use surus_pure::suspension::{Order, StopReason};
+use surus_pure::suspension::{GuardOrder, StopReason};
 
 /// The number of episodes that the page holds until the daemon reads them.
 const EPISODES_MAX: u64 = 8;
@@ -23,7 +23,7 @@ pub(super) enum State {
 /// All zeros is valid, and means that the guard stops PostgreSQL at its deadline.
 #[repr(C)]
 pub(super) struct SuspensionRecord {
-    /// The [`Order`]. The daemon writes this field and the next two.
+    /// The [`GuardOrder`]. The daemon writes this field and the next two.
     order: AtomicU64,
     /// The time by which a running daemon will have written this field again (CLOCK_BOOTTIME, ms).
     pub(super) daemon_due_by: AtomicU64,
@@ -41,18 +41,18 @@ pub(super) struct SuspensionRecord {
 }
 
 impl SuspensionRecord {
-    pub(super) fn order(&self) -> Order {
-        Order::of_word(self.order.load(SeqCst))
+    pub(super) fn order(&self) -> GuardOrder {
+        GuardOrder::of_word(self.order.load(SeqCst))
     }
 
-    /// Gives an order. See [`Order::followed_by`].
-    pub(super) fn give(&self, order: Order) {
-        let next = |word| Some(Order::of_word(word).followed_by(order).word());
+    /// Gives an order. See [`GuardOrder::followed_by`].
+    pub(super) fn give(&self, order: GuardOrder) {
+        let next = |word| Some(GuardOrder::of_word(word).followed_by(order).word());
         self.order.fetch_update(SeqCst, SeqCst, next).ok();
     }
 
     pub(super) fn reset_order(&self) {
-        self.order.store(Order::INITIAL.word(), SeqCst);
+        self.order.store(GuardOrder::INITIAL.word(), SeqCst);
     }
 
     pub(super) fn state(&self) -> State {

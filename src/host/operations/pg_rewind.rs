@@ -23,7 +23,7 @@ use crate::postgres::provision::basebackup::Remote;
 use crate::progress::TRANSFER_STANDSTILL;
 use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::failover::data_loss::divergence_point;
-use surus_pure::cluster::rewind::{Attempt, Setback, Verdict, is_source_lost};
+use surus_pure::cluster::rewind::{Attempt, Setback, SetbackResponse, is_source_lost};
 use surus_pure::config::{CommandOption, HostPort, Postgresql};
 use surus_pure::node::rejoin::rewind_source::{
     RewindSource, can_rewind_from_standby, choose_source,
@@ -50,15 +50,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub async fn rewind(context: &Rc<NodeContext>, source: Source) -> Result<Report, Problem> {
     let Err(setback) = Box::pin(try_rewind(context, source)).await else { return Ok(Report::Done) };
     match decide(context, setback).await {
-        Verdict::Copy(problem) => Err(problem),
-        Verdict::Retry(problem) => {
+        SetbackResponse::Copy(problem) => Err(problem),
+        SetbackResponse::Retry(problem) => {
             let because = format!("the rewind is postponed: {problem}");
             Ok(Report::Diverged { yes: true, because })
         }
     }
 }
 
-async fn decide(context: &NodeContext, setback: Setback) -> Verdict {
+async fn decide(context: &NodeContext, setback: Setback) -> SetbackResponse {
     let bytes = match (&setback, context.server()) {
         (Setback::Failed(_), Ok(server)) => {
             blocking(move || bytes_in(server.files(), &server.data_dir)).await.unwrap_or(0)
@@ -73,7 +73,7 @@ async fn decide(context: &NodeContext, setback: Setback) -> Verdict {
 
 /// Waits until the next attempt on a crashed standby is due. Returns false if there must be none.
 async fn await_retry(context: &NodeContext, problem: Problem, shared: &Cell<Backoff>) -> bool {
-    let Verdict::Retry(problem) = decide(context, Setback::Failed(problem)).await else {
+    let SetbackResponse::Retry(problem) = decide(context, Setback::Failed(problem)).await else {
         return false;
     };
     tracing::warn!("the rewind is postponed: {problem}");

@@ -16,7 +16,7 @@ use crate::node::standby_cluster::remote_choice::narrowed;
 use crate::node::standby_cluster::remote_monitor;
 use crate::os::clock;
 use crate::postgres::Server;
-use surus_pure::cluster::divergence::{Collision, Counterpart, Verdict, decide};
+use surus_pure::cluster::divergence::{Collision, Counterpart, HistoryComparison, decide};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::failover::data_loss::{Found, Loss, divergence_point};
 use surus_pure::cluster::standby_cluster::remote::leader_lacks_timeline;
@@ -137,7 +137,7 @@ pub(super) async fn timeline_collision(
     (source, lineage): (&Source, &Lineage),
 ) -> Result<Option<String>, Problem> {
     let verdict = collision(context, server, (source, lineage), true).await?;
-    if verdict != Verdict::Unknown {
+    if verdict != HistoryComparison::Unknown {
         return Ok(verdict.evidence());
     }
     match source::rewind_session(&context.postgresql()?, source).await {
@@ -154,7 +154,7 @@ async fn collision(
     server: &Server,
     (source, lineage): (&Source, &Lineage),
     is_rewinding: bool,
-) -> Result<Verdict<String>, Problem> {
+) -> Result<HistoryComparison<String>, Problem> {
     let (view, control) = (context.view(), server.control().await?);
     // The control file of a running standby dates from its last restartpoint.
     let running = context.seen.borrow().server.sql.as_ref().map(|it| (it.timeline, it.replay_lsn));

@@ -13,7 +13,7 @@ use crate::cluster::standby_cluster::activity::check_promotion;
 use crate::cluster::standby_cluster::handover::Token;
 use crate::cluster::standby_cluster::hold;
 use crate::cluster::standby_cluster::remote::{RemoteRelation, relation};
-use crate::cluster::state::Order;
+use crate::cluster::state::PromotionOrder;
 use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
@@ -140,7 +140,7 @@ pub fn promotion_loss(snapshot: &Snapshot) -> Option<String> {
 pub fn parse_promotion_request(
     snapshot: &Snapshot,
     body: &Map<String, Value>,
-) -> Result<Order, Answer> {
+) -> Result<PromotionOrder, Answer> {
     let known = ["token", "even_if_remote_writes"];
     if let Some((key, _)) = body.iter().find(|(key, _)| !known.contains(&key.as_str())) {
         return Err(Answer::new(
@@ -169,5 +169,5 @@ pub fn parse_promotion_request(
     }
     let key = "even_if_remote_writes";
     let even_if_remote_writes = flag(body.get(key), key)?.unwrap_or(false);
-    Ok(Order { token, even_if_remote_writes })
+    Ok(PromotionOrder { token, even_if_remote_writes })
 }

@@ -9,7 +9,7 @@
 use std::cmp::Reverse;
 use std::fmt;
 
-use super::divergence::Verdict;
+use super::divergence::HistoryComparison;
 use super::facts::Facts;
 use super::facts::contradiction::{Ahead, Contradictions, ObservedCopy, Stage, Stuck};
 use super::facts::sql::SqlFacts;
@@ -202,16 +202,18 @@ pub(crate) fn verdict<'a>(
     member: &'a Facts,
     leader: Option<&str>,
     reports: &[&'a Facts],
-) -> Verdict<Contradiction<'a>> {
-    let Some(sql) = &member.sql else { return Verdict::Unknown };
+) -> HistoryComparison<Contradiction<'a>> {
+    let Some(sql) = &member.sql else { return HistoryComparison::Unknown };
     let polled = Polled { name: &member.name, copy: member.copy, sql };
     let known = |report: &'a Facts| &report.contradictions;
     let of_leader = reports.iter().copied().filter(|it| leader == Some(&it.name));
     let mut reports = std::iter::once(member).chain(of_leader);
     match reports.find_map(|report| Contradiction::among(known(report), polled, leader)) {
-        Some(found) => Verdict::Diverged(found),
-        None if stuck(member).is_some() || known(member).is_timeline_unknown => Verdict::Unknown,
-        None => Verdict::Same,
+        Some(found) => HistoryComparison::Diverged(found),
+        None if stuck(member).is_some() || known(member).is_timeline_unknown => {
+            HistoryComparison::Unknown
+        }
+        None => HistoryComparison::Same,
     }
 }
 

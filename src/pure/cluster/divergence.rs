@@ -15,18 +15,18 @@ use crate::problem::Problem;
 
 /// The verdict on a member's history, with the evidence `E` of a divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict<E> {
+pub enum HistoryComparison<E> {
     Same,
     Diverged(E),
     /// A check could not run. This neither causes a rewind nor prevents a promotion.
     Unknown,
 }
 
-impl<E> Verdict<E> {
+impl<E> HistoryComparison<E> {
     pub fn evidence(self) -> Option<E> {
         match self {
-            Verdict::Diverged(evidence) => Some(evidence),
-            Verdict::Same | Verdict::Unknown => None,
+            HistoryComparison::Diverged(evidence) => Some(evidence),
+            HistoryComparison::Same | HistoryComparison::Unknown => None,
         }
     }
 }
@@ -68,14 +68,14 @@ impl Collision<'_> {
 
     /// `same_wal` tells whether a record is equal on both servers. It is `Ok(None)` if they no
     /// longer have a record in common, or if no comparison is needed.
-    pub fn verdict(&self, same_wal: &Result<Option<bool>, Problem>) -> Verdict<String> {
+    pub fn verdict(&self, same_wal: &Result<Option<bool>, Problem>) -> HistoryComparison<String> {
         let timeline = self.timeline;
-        self.without_wal().map(Verdict::Diverged).unwrap_or_else(|| match same_wal {
-            Ok(Some(false)) => Verdict::Diverged(format!(
+        self.without_wal().map(HistoryComparison::Diverged).unwrap_or_else(|| match same_wal {
+            Ok(Some(false)) => HistoryComparison::Diverged(format!(
                 "both sites have a timeline {timeline}, but their WAL differs"
             )),
-            Ok(_) => Verdict::Same,
-            Err(_) => Verdict::Unknown,
+            Ok(_) => HistoryComparison::Same,
+            Err(_) => HistoryComparison::Unknown,
         })
     }
 
@@ -168,8 +168,8 @@ mod tests {
             is_disputed: false,
         };
         assert!(observed.needs_wal());
-        assert_eq!(observed.verdict(&Err("no login".into())), Verdict::Unknown);
-        assert_eq!(observed.verdict(&Ok(Some(true))), Verdict::Same);
+        assert_eq!(observed.verdict(&Err("no login".into())), HistoryComparison::Unknown);
+        assert_eq!(observed.verdict(&Ok(Some(true))), HistoryComparison::Same);
         assert!(observed.verdict(&Ok(Some(false))).evidence().is_some());
         assert!(
             Collision { is_disputed: true, ..observed }.verdict(&Ok(None)).evidence().is_some()

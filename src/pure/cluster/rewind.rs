@@ -35,7 +35,7 @@ impl From<Problem> for Setback {
 
 /// The response to a setback, with the error to report.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Verdict {
+pub enum SetbackResponse {
     Retry(Problem),
     Copy(Problem),
 }
@@ -67,22 +67,22 @@ pub struct Retries {
 
 impl Retries {
     /// Records a setback, and returns the response.
-    pub fn decide(&mut self, setback: Setback, attempt: Attempt) -> Verdict {
+    pub fn decide(&mut self, setback: Setback, attempt: Attempt) -> SetbackResponse {
         let subject = (attempt.epoch, attempt.copy);
         if self.subject != subject {
             *self = Retries { subject, ..Retries::default() };
         }
         self.spent_ms += self.failed_at.take().map_or(0, |at| attempt.now.saturating_sub(at));
         let problem = match setback {
-            Setback::Blocked(problem) => return Verdict::Retry(problem),
-            Setback::Final(problem) => return Verdict::Copy(problem),
+            Setback::Blocked(problem) => return SetbackResponse::Retry(problem),
+            Setback::Final(problem) => return SetbackResponse::Copy(problem),
             Setback::Failed(problem) => problem,
         };
         (self.failures, self.failed_at) = (self.failures + 1, Some(attempt.now));
         let limit_ms = ((attempt.bytes >> 30) * RETRY_MS_PER_GIB).clamp(RETRY_MS_MIN, RETRY_MS_MAX);
         match attempt.in_cutover || self.spent_ms >= limit_ms && self.failures >= FAILURES_MIN {
-            true => Verdict::Copy(problem),
-            false => Verdict::Retry(problem),
+            true => SetbackResponse::Copy(problem),
+            false => SetbackResponse::Retry(problem),
         }
     }
 }
@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     fn copies(retries: &mut Retries, kind: fn(Problem) -> Setback, attempt: Attempt) -> bool {
-        matches!(retries.decide(kind("error".into()), attempt), Verdict::Copy(_))
+        matches!(retries.decide(kind("error".into()), attempt), SetbackResponse::Copy(_))
     }
 
     fn at(seconds: u64) -> Attempt {

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::facts::RemoteFacts;
 use super::facts::sql::SqlFacts;
 use super::state::command::Outcome;
-use super::state::{ClusterState, Order, Standby, Status};
+use super::state::{ClusterState, PromotionOrder, Standby, Status};
 use crate::config::{Dynamic, StandbyCluster, SynchronousMode};
 use crate::problem::{Problem, problem};
 use handover::Token;
@@ -83,7 +83,7 @@ impl ClusterState {
         is_strict && dynamic.synchronous_mode != SynchronousMode::Off && !self.only_follows(dynamic)
     }
 
-    pub(super) fn promote_cluster(&mut self, index: u64, order: Order) -> Outcome {
+    pub(super) fn promote_cluster(&mut self, index: u64, order: PromotionOrder) -> Outcome {
         let Some(standby) = &mut self.standby else {
             return Outcome::refused("Cluster is already in the required state");
         };

@@ -32,7 +32,9 @@ pub mod nesting;
 pub(crate) mod rollout;
 pub(crate) mod size_limits;
 
-pub use leadership::{CopyId, Decision, FailoverRequest, Failsafe, Lease, Purpose, Sync, Verdict};
+pub use leadership::{
+    CopyId, Decision, FailoverRequest, Failsafe, Lease, MemberVerdict, Purpose, Sync,
+};
 pub use member::{Member, RejectedRemoval};
 
 /// Everything the nodes have agreed on. Changed only by a [`command::Command`].
@@ -275,7 +277,7 @@ pub struct Standby {
     pub section: Value,
     /// The conditions of a promotion that the operator requested. `None` if there is no request, or
     /// if the section was merely removed from the configuration.
-    pub order: Option<Order>,
+    pub order: Option<PromotionOrder>,
     /// True if this was a primary cluster when the section was added and no leader has been demoted
     /// yet. Commits acknowledged here then still constrain the next leader.
     #[serde(default)]
@@ -285,7 +287,7 @@ pub struct Standby {
 /// The conditions of a requested promotion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Order {
+pub struct PromotionOrder {
     /// The position that must be replayed first, if any.
     pub token: Option<Token>,
     /// Whether to promote even if the remote accepts writes or its state is unknown.

@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
-use crate::cluster::state::Order;
+use crate::cluster::state::PromotionOrder;
 use crate::cluster::state::command::Command;
 use crate::cluster::state::{FailoverRequest, Sync};
 use crate::cluster::{Millis, RaftId};
@@ -265,7 +265,7 @@ fn replacement(f: &mut fmt::Formatter<'_>, epoch: u64, candidate: &str) -> fmt::
     )
 }
 
-fn promotion(f: &mut fmt::Formatter<'_>, order: &Order) -> fmt::Result {
+fn promotion(f: &mut fmt::Formatter<'_>, order: &PromotionOrder) -> fmt::Result {
     f.write_str("promotion of the cluster requested")?;
     order.token.as_ref().map_or(Ok(()), |token| write!(f, ", after replaying up to {token}"))
 }

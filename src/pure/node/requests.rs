@@ -2,14 +2,14 @@
 pub mod preparation;
 pub mod scheduled_restart;
 
-use super::situation::OperatorRequests;
+use super::situation::Requests;
 use crate::flow::node::State;
 use crate::problem::{Problem, error_in, problem};
 
 /// Updates the requests after a transition of the node flow. A request that the transition fulfills
 /// is cleared, and so is a reinitialization of a replica that is now the leader. Executing that
 /// after the node has lost the lease again would destroy data that only this node has.
-pub fn clear_after_transition(requests: &mut OperatorRequests, from: State, to: State) {
+pub fn clear_after_transition(requests: &mut Requests, from: State, to: State) {
     if from == to {
         return;
     }
@@ -67,12 +67,12 @@ mod tests {
 
     #[test]
     fn requests_are_cleared_when_accepted() {
-        let all = OperatorRequests {
+        let all = Requests {
             restart: true,
             repair_restart: true,
             reinitialize: true,
             cancel_build: true,
-            ..OperatorRequests::default()
+            ..Requests::default()
         };
         let after = |from, to| {
             let mut requests = all.clone();

@@ -49,7 +49,7 @@ pub struct Situation {
     pub timeline_diverged_from: Option<u32>,
     /// A switchover whose time has come. Always `None` unless this node is the leader.
     pub hand_over: Option<HandOver>,
-    pub requests: OperatorRequests,
+    pub requests: Requests,
     /// The progress of the `planned_stop` flow, for which some requests must wait.
     pub preparation: Preparation,
     /// The next step for the synchronous set.
@@ -279,7 +279,7 @@ pub struct HandOver {
 
 /// The requests for this node, kept until the node flow accepts them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OperatorRequests {
+pub struct Requests {
     /// Whether the operator has requested a restart of PostgreSQL.
     pub restart: bool,
     /// Whether the `standby` flow needs a restart for a repair.
@@ -300,7 +300,7 @@ pub struct OperatorRequests {
     pub stop: bool,
 }
 
-impl OperatorRequests {
+impl Requests {
     /// Returns true if a restart is requested for any reason.
     pub fn wants_restart(&self) -> bool {
         self.restart || self.repair_restart || self.rolling_restart
@@ -327,7 +327,7 @@ pub struct Sources<'a> {
     /// The peers to which this node has no connection. They may be down despite recent facts.
     pub disconnected: Vec<RaftId>,
     /// The operator's requests, as received through the REST API and signals.
-    pub requests: OperatorRequests,
+    pub requests: Requests,
     /// The configured replica creation methods, in order.
     pub methods: Vec<Method>,
     /// Whether a postmaster is running on this data directory.

@@ -1,4 +1,4 @@
-//! Reads the values that a [`Verdict`] stores as text in `inputs`.
+//! Reads the values that a [`MemberVerdict`] stores as text in `inputs`.
 //!
 //! The arbiter also adds a verdict with the outcome `previous` to its decision. That verdict is not
 //! about a candidate, but encodes the [`Previous`] primary.
@@ -8,7 +8,7 @@ use super::lease_reason::{error_in, with_error};
 use crate::cluster::cutover::SwitchKind;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::previous::Previous;
-use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::state::{Decision, MemberVerdict};
 use crate::postgres::wal::lsn::Lsn;
 
 const OUTCOME: &str = "previous";
@@ -18,7 +18,7 @@ pub(crate) const OTHER_HISTORY: &str = " history=diverged";
 /// The input of a candidate that lacks WAL of the site that has handed over.
 pub(crate) const WITHOUT_HANDOVER: &str = "lacks_handover=true";
 
-impl Verdict {
+impl MemberVerdict {
     /// Returns the value of `key` in `inputs`.
     fn input<T: FromStr>(&self, key: &str) -> Option<T> {
         let mut pairs = self.inputs.split(' ').filter_map(|pair| pair.split_once('='));
@@ -30,7 +30,7 @@ impl Verdict {
         self.input("timeline").zip(self.input("position"))
     }
 
-    /// Adds the values that [`Verdict::position`] returns.
+    /// Adds the values that [`MemberVerdict::position`] returns.
     pub(crate) fn add_position(&mut self, timeline: u32, position: Lsn) {
         let inputs = format!("timeline={timeline} position={position} {}", self.inputs);
         self.inputs = inputs.trim_end().to_owned();
@@ -59,13 +59,13 @@ impl Decision {
     }
 
     /// Returns the verdicts on the candidates.
-    pub(crate) fn candidates(&self) -> impl Iterator<Item = &Verdict> {
+    pub(crate) fn candidates(&self) -> impl Iterator<Item = &MemberVerdict> {
         self.verdicts.iter().filter(|verdict| verdict.outcome != OUTCOME)
     }
 }
 
 impl Previous {
-    pub(crate) fn to_verdict(&self) -> Verdict {
+    pub(crate) fn to_verdict(&self) -> MemberVerdict {
         let Previous { ttl_ms, clean, requested, synchronous, standby, reserved, .. } = self;
         let end = self.end.map(|(timeline, at)| format!(" timeline={timeline} position={at}"));
         let cutover = self.cutover.map(|kind| format!(" cutover={}", kind.code()));
@@ -77,10 +77,10 @@ impl Previous {
             cutover.unwrap_or_default()
         );
         let rule = with_error(&self.describe(), self.error.as_deref().unwrap_or_default());
-        Verdict { member: self.name.clone(), outcome: OUTCOME.into(), rule, inputs }
+        MemberVerdict { member: self.name.clone(), outcome: OUTCOME.into(), rule, inputs }
     }
 
-    fn of(verdict: &Verdict) -> Previous {
+    fn of(verdict: &MemberVerdict) -> Previous {
         let flag = |key| verdict.input(key).unwrap_or(false);
         Previous {
             name: verdict.member.clone(),

@@ -3,7 +3,7 @@
 //! The event log stores these texts and [`super::event`] decodes them, so they must not change.
 use serde::Serialize;
 
-use super::{Order, StopReason};
+use super::{GuardOrder, StopReason};
 use crate::cluster::Millis;
 
 pub(crate) const SUSPENDED: &str = "suspended PostgreSQL for ";
@@ -26,7 +26,7 @@ pub enum Cause {
 /// The guard's observations from which the [`Cause`] follows.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence {
-    pub order: Order,
+    pub order: GuardOrder,
     /// The time in ms for which the guard itself could not run since the last renewal.
     pub stall_ms: Millis,
     pub daemon_has_exited: bool,
@@ -47,11 +47,11 @@ impl Cause {
 
     pub fn of(evidence: Evidence) -> Cause {
         match evidence.order {
-            Order::Stop(StopReason::GaveWay) => Cause::GaveWay,
+            GuardOrder::Stop(StopReason::GaveWay) => Cause::GaveWay,
             _ if evidence.daemon_has_exited => Cause::DaemonExited,
             _ if evidence.stall_ms > 0 => Cause::HostStalled,
             _ if evidence.daemon_is_late => Cause::DaemonStalled,
-            Order::Stop(StopReason::LeaseEnded) => Cause::LeaseEnded,
+            GuardOrder::Stop(StopReason::LeaseEnded) => Cause::LeaseEnded,
             _ => Cause::NoMajority,
         }
     }
@@ -169,7 +169,7 @@ mod tests {
     /// A stall of the host also makes the daemon late.
     #[test]
     fn most_specific_cause_is_reported() {
-        let order = Order::Suspend { limit_ms: 1 };
+        let order = GuardOrder::Suspend { limit_ms: 1 };
         let cut_off =
             Evidence { order, stall_ms: 0, daemon_has_exited: false, daemon_is_late: false };
         let late = Evidence { daemon_is_late: true, ..cut_off };
@@ -178,8 +178,8 @@ mod tests {
             Evidence { stall_ms: 9_000, ..late },
             late,
             Evidence { daemon_has_exited: true, ..late },
-            Evidence { order: Order::Stop(StopReason::GaveWay), ..cut_off },
-            Evidence { order: Order::Stop(StopReason::LeaseEnded), ..cut_off },
+            Evidence { order: GuardOrder::Stop(StopReason::GaveWay), ..cut_off },
+            Evidence { order: GuardOrder::Stop(StopReason::LeaseEnded), ..cut_off },
         ];
         assert_eq!(found.map(Cause::of), Cause::ALL);
         assert_eq!(Cause::ALL.map(|cause| cause as usize), [0, 1, 2, 3, 4, 5]);

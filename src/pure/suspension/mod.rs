@@ -4,7 +4,7 @@
 //! the server only for a later deadline of the same lease. The daemon sets such a deadline only
 //! after an acknowledged renewal, which proves that no other lease was granted in the meantime.
 //!
-//! The daemon's [`Order`] has no effect on P1. It only chooses between two ways to prevent commits.
+//! The daemon's [`GuardOrder`] has no effect on P1. It only chooses between two ways to prevent commits.
 pub mod episode;
 pub mod lead;
 pub mod order;
@@ -60,7 +60,7 @@ impl StopReason {
 
 /// What the daemon wants the guard to do while the deadline has passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Order {
+pub enum GuardOrder {
     Suspend { limit_ms: Millis },
     Stop(StopReason),
 }
@@ -68,30 +68,30 @@ pub enum Order {
 /// The number of low bits of an order's word that hold a [`StopReason`].
 const REASON_BITS: u32 = 8;
 
-impl Order {
+impl GuardOrder {
     /// The order of a guard that has just been armed. Its word is 0.
-    pub const INITIAL: Order = Order::Stop(StopReason::NotServing);
+    pub const INITIAL: GuardOrder = GuardOrder::Stop(StopReason::NotServing);
 
     /// Interprets a word read from the shared page.
-    pub fn of_word(word: u64) -> Order {
+    pub fn of_word(word: u64) -> GuardOrder {
         match word >> REASON_BITS {
-            0 => Order::Stop(StopReason::of_number(word)),
-            limit_ms => Order::Suspend { limit_ms },
+            0 => GuardOrder::Stop(StopReason::of_number(word)),
+            limit_ms => GuardOrder::Suspend { limit_ms },
         }
     }
 
     pub fn word(self) -> u64 {
         match self {
-            Order::Suspend { limit_ms } => {
+            GuardOrder::Suspend { limit_ms } => {
                 limit_ms.clamp(1, u64::MAX >> REASON_BITS) << REASON_BITS
             }
-            Order::Stop(reason) => reason as u64,
+            GuardOrder::Stop(reason) => reason as u64,
         }
     }
 
     /// Returns the order that applies after the daemon has given `next`.
-    pub fn followed_by(self, next: Order) -> Order {
-        if self == Order::Stop(StopReason::Requested) { self } else { next }
+    pub fn followed_by(self, next: GuardOrder) -> GuardOrder {
+        if self == GuardOrder::Stop(StopReason::Requested) { self } else { next }
     }
 }
 
@@ -117,7 +117,7 @@ pub fn complete_by(deadline: Millis, lead_ms: Millis, since: Millis) -> Millis {
 pub struct Poll {
     pub now: Millis,
     pub grant: Grant,
-    pub order: Order,
+    pub order: GuardOrder,
     /// The time in ms by which the deadline precedes the lease's margin. See [`lead`].
     pub lead_ms: Millis,
     /// The time in ms since the daemon exited, or `None` if a daemon is running.
@@ -150,11 +150,13 @@ impl Poll {
         });
         match order {
             _ if grant.is_revoked() => Action::Stop(StopReason::LeaseEnded),
-            Order::Stop(reason) => Action::Stop(reason),
+            GuardOrder::Stop(reason) => Action::Stop(reason),
             _ if daemon_absent_ms >= Some(DAEMON_WAIT_MS) => Action::Stop(StopReason::DaemonExited),
             _ if is_overdue => Action::Stop(StopReason::Unsupported),
-            Order::Suspend { limit_ms } if lasted_ms >= limit_ms => Action::Stop(StopReason::Limit),
-            Order::Suspend { .. } => Action::Suspend,
+            GuardOrder::Suspend { limit_ms } if lasted_ms >= limit_ms => {
+                Action::Stop(StopReason::Limit)
+            }
+            GuardOrder::Suspend { .. } => Action::Suspend,
         }
     }
 }
@@ -163,7 +165,7 @@ impl Poll {
 mod tests {
     use super::*;
 
-    const SUSPEND: Order = Order::Suspend { limit_ms: 60_000 };
+    const SUSPEND: GuardOrder = GuardOrder::Suspend { limit_ms: 60_000 };
 
     /// Returns a poll one second into a suspension under the lease of epoch 7.
     fn suspended() -> Poll {
@@ -178,8 +180,11 @@ mod tests {
         assert_eq!(Poll { now: 9_999, ..running }.action(), Action::Run);
         assert_eq!(Poll { now: 10_000, ..running }.action(), Action::Suspend);
         let stop = Action::Stop(StopReason::NotServing);
-        assert_eq!(Poll { order: Order::INITIAL, ..running }.action(), stop);
-        assert_eq!(Poll { order: Order::INITIAL, now: 9_999, ..running }.action(), Action::Run);
+        assert_eq!(Poll { order: GuardOrder::INITIAL, ..running }.action(), stop);
+        assert_eq!(
+            Poll { order: GuardOrder::INITIAL, now: 9_999, ..running }.action(),
+            Action::Run
+        );
     }
 
     /// Promise P1.
@@ -225,18 +230,18 @@ mod tests {
 
     #[test]
     fn orders_survive_encoding() {
-        assert_eq!(Order::of_word(0), Order::INITIAL);
-        assert_eq!(Order::of_word(SUSPEND.word()), SUSPEND);
+        assert_eq!(GuardOrder::of_word(0), GuardOrder::INITIAL);
+        assert_eq!(GuardOrder::of_word(SUSPEND.word()), SUSPEND);
         for number in 0..=StopReason::GuardExited as u64 {
-            assert_eq!(Order::of_word(number).word(), number);
+            assert_eq!(GuardOrder::of_word(number).word(), number);
         }
     }
 
     /// Consensus may still report a serving primary after the stop has begun.
     #[test]
     fn requested_stop_is_not_withdrawn() {
-        let requested = Order::Stop(StopReason::Requested);
+        let requested = GuardOrder::Stop(StopReason::Requested);
         assert_eq!(requested.followed_by(SUSPEND), requested);
-        assert_eq!(Order::Stop(StopReason::GaveWay).followed_by(SUSPEND), SUSPEND);
+        assert_eq!(GuardOrder::Stop(StopReason::GaveWay).followed_by(SUSPEND), SUSPEND);
     }
 }

@@ -3,7 +3,7 @@ use crate::api::bodies::diagnosis::{Cause, Diagnosis};
 use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::api::standby_cluster::may_rebuild_leader;
 use crate::cluster::consistency::verdict;
-use crate::cluster::divergence::Verdict;
+use crate::cluster::divergence::HistoryComparison;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::postgres::state::PgState;
@@ -122,7 +122,7 @@ pub(super) fn reinit(snapshot: &Snapshot, facts: &Facts, options: &str) -> Optio
             is_known
                 && (sql.timeline, end) <= (source.timeline, source.position())
                 && timelines.shared_position(sql.timeline, end) == Some((sql.timeline, end))
-                && verdict(facts, Some(&leader.name), &[leader]) == Verdict::Same
+                && verdict(facts, Some(&leader.name), &[leader]) == HistoryComparison::Same
         }
         // A stopped server may have more WAL than its control file shows.
         (None, DataDirectory::Present { timeline, lsn, was_primary: false, .. }) => {

@@ -10,7 +10,7 @@ use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::previous::{Previous, title};
 use crate::cluster::state::events::Event;
-use crate::cluster::state::{ClusterState, Decision, Verdict};
+use crate::cluster::state::{ClusterState, Decision, MemberVerdict};
 use crate::stored::event::EventKind;
 
 /// Tolerance for the difference between the wall clocks of two members.
@@ -162,7 +162,7 @@ fn notes(cluster: &ClusterState, (first, last): (usize, usize), trusted: bool) -
 }
 
 fn candidates(decision: &Decision) -> Vec<Candidate> {
-    let candidate = |verdict: &Verdict| {
+    let candidate = |verdict: &MemberVerdict| {
         let is_winner = decision.winner.as_ref() == Some(&verdict.member);
         Candidate {
             member: verdict.member.clone(),
@@ -179,7 +179,7 @@ fn candidates(decision: &Decision) -> Vec<Candidate> {
 
 /// Returns the reason for a verdict. An eligible member is compared with the winner, because its
 /// stored rule is in Patroni's first-person wording.
-fn reason(verdict: &Verdict, chosen: Option<&Verdict>) -> String {
+fn reason(verdict: &MemberVerdict, chosen: Option<&MemberVerdict>) -> String {
     if let Some(bytes) = verdict.lag_bytes() {
         return format!("{} ({} behind)", verdict.rule, size(bytes));
     }

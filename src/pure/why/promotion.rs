@@ -18,7 +18,7 @@ use crate::cluster::failover::readiness::reported_obstacle;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::slots::watch::stranded_clients;
 use crate::cluster::standby_cluster::handover::LACKS_HANDOVER;
-use crate::cluster::state::{FailoverRequest, Verdict};
+use crate::cluster::state::{FailoverRequest, MemberVerdict};
 use crate::postgres::wal::lsn::Lsn;
 
 /// Whether one member could be promoted now.
@@ -157,7 +157,7 @@ impl<'a> Contest<'a> {
 
     /// Returns the arbiter's verdict if the candidate lacks WAL of the site from which this cluster
     /// has taken over.
-    fn refusal_in_takeover(&self, candidate: &Candidate) -> Option<&'a Verdict> {
+    fn refusal_in_takeover(&self, candidate: &Candidate) -> Option<&'a MemberVerdict> {
         let cluster = &self.snapshot.view.cluster;
         let takes_over = self.timelines.newest().unwrap_or(0) < cluster.binds_from;
         let last = cluster.decisions.last().filter(|it| it.winner.is_none())?;

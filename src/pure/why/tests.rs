@@ -13,7 +13,8 @@ use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::failover::previous::Previous;
 use crate::cluster::state::events::{Event, Operator};
 use crate::cluster::state::{
-    Decision, HistoryRow, Initialize, InitializeFailure, Lease, Member, Purpose, Status, Verdict,
+    Decision, HistoryRow, Initialize, InitializeFailure, Lease, Member, MemberVerdict, Purpose,
+    Status,
 };
 use crate::config::{Config, Dynamic, load};
 use crate::doctor::{self, Finding, Severity};
@@ -34,12 +35,12 @@ struct Fixture {
     config: Config,
 }
 
-fn verdict(member: &str, outcome: &str, at: u64) -> Verdict {
+fn verdict(member: &str, outcome: &str, at: u64) -> MemberVerdict {
     let inputs = format!("timeline=1 position={}", Lsn(at));
-    Verdict { member: member.into(), outcome: outcome.into(), rule: "is best".into(), inputs }
+    MemberVerdict { member: member.into(), outcome: outcome.into(), rule: "is best".into(), inputs }
 }
 
-fn grant(epoch: u64, winner: &str, verdicts: Vec<Verdict>) -> Decision {
+fn grant(epoch: u64, winner: &str, verdicts: Vec<MemberVerdict>) -> Decision {
     let at = format!("2026-12-22T12:0{epoch}:00+00:00");
     Decision { epoch, winner: Some(winner.into()), reason: String::new(), verdicts, at }
 }
@@ -340,7 +341,8 @@ fn refusal_during_promotion_of_site_is_explained() {
     for (inputs, reason) in [("lacks_handover=true", "handover token"), ("lag_bytes=9", "exceeds")]
     {
         let mut fixture = after(unreachable());
-        let refused = |name| Verdict { inputs: inputs.into(), ..verdict(name, "refused", END) };
+        let refused =
+            |name| MemberVerdict { inputs: inputs.into(), ..verdict(name, "refused", END) };
         let cluster = &mut fixture.view.cluster;
         (cluster.lease, cluster.binds_from) = (None, 3);
         cluster

@@ -9,7 +9,7 @@ use crate::postgres::blocking;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::state::ClusterState;
 use surus_pure::flow::node::State;
-use surus_pure::node::situation::OperatorRequests;
+use surus_pure::node::situation::Requests;
 
 /// The longest gap in ms between stream messages at which every poll sees a standby as streaming.
 const STREAM_MS_MAX: Millis = 900;
@@ -95,7 +95,7 @@ fn has_pending_requests(cluster: &ClusterState) -> bool {
 
 /// Returns true if this host has a current or pending fault, or an unfinished operator request.
 fn is_host_disturbed(host: &Host, now: Millis) -> bool {
-    let has_request = host.daemon.iter().any(|it| it.requests != OperatorRequests::default());
+    let has_request = host.daemon.iter().any(|it| it.requests != Requests::default());
     let will_fail = host.operations_to_hang > 0 || host.disk.fate != JournalFate::Well;
     is_impaired(host, now) || will_fail || has_request || !host.member.tags.shown().is_empty()
 }

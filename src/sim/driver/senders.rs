@@ -3,7 +3,7 @@ use crate::engine::context::Context;
 use crate::engine::event::DaemonEvent;
 use crate::model::host::Host;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::cluster::stop::senders::{Client, Moment, Sender, Stage, Stop, Verdict};
+use surus_pure::cluster::stop::senders::{Client, Moment, Sender, SenderDecision, Stage, Stop};
 use surus_pure::consensus::io::Input;
 use surus_pure::node::running_flows::{Flows, stop_purpose};
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -11,14 +11,14 @@ use surus_pure::postgres::wal::lsn::Lsn;
 /// Applies the verdict on the WAL sender that prolongs the host's shutdown, if there is one.
 /// `before` is the last monitoring result before the shutdown.
 pub(crate) fn supervise(host: &mut Host, before: Option<&SqlFacts>, ctx: &mut Context) {
-    if let Some(Verdict::End(reason)) = verdict(host, before, ctx) {
+    if let Some(SenderDecision::End(reason)) = verdict(host, before, ctx) {
         ctx.log(host.at, &format!("a WAL receiver {}", reason.text()));
         let transfer = host.postgres.server.as_mut().and_then(|it| it.last_transfer.as_mut());
         transfer.into_iter().for_each(|transfer| transfer.is_ended = true);
     }
 }
 
-fn verdict(host: &Host, before: Option<&SqlFacts>, ctx: &mut Context) -> Option<Verdict> {
+fn verdict(host: &Host, before: Option<&SqlFacts>, ctx: &mut Context) -> Option<SenderDecision> {
     let transfer = host.postgres.server.as_ref()?.last_transfer.filter(|it| !it.is_ended)?;
     let (daemon, wal) = (host.daemon.as_ref()?, &host.postgres.cluster()?.wal);
     let (cluster, stage_ms) = (daemon.core.cluster(), ctx.now - transfer.began_at);

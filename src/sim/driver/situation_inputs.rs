@@ -12,7 +12,7 @@ use surus_pure::cluster::facts::{BuildProgress, Facts, Phase, RemoteFacts};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::config::Tags;
-use surus_pure::node::situation::{OperatorRequests, Situation};
+use surus_pure::node::situation::{Requests, Situation};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::shared::Shared;
@@ -42,7 +42,7 @@ pub struct Basis {
     pub is_returning: bool,
     /// The wall-clock time if a scheduled request may be pending; otherwise `None`.
     pub wall_clock: Option<Timestamp>,
-    pub requests: OperatorRequests,
+    pub requests: Requests,
     /// Members whose latest facts are too old to be used for decisions.
     pub silent: Vec<RaftId>,
     /// Members to which this node has no connection.

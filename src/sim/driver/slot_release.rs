@@ -12,7 +12,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::retention::{Space, WalUse};
 use surus_pure::consensus::Consensus;
 use surus_pure::node::slots::Node;
-use surus_pure::node::slots::release::{Shortage, Verdict, holding_back_vacuum};
+use surus_pure::node::slots::release::{RetentionDecision, Shortage, holding_back_vacuum};
 use surus_pure::postgres::slot::slot_name;
 use surus_pure::postgres::wal::lsn::Lsn;
 
@@ -113,8 +113,8 @@ fn release_wal(world: &mut World, at: usize) -> Option<String> {
     let node = (&daemon.core, host.member.tags.nofailover());
     let due: Vec<String> =
         with_node(node, &sql, now, |node| match shortage.decide(node, space, wal) {
-            Verdict::Drop(due) => due.iter().map(|slot| slot.name.clone()).collect(),
-            Verdict::Harmless | Verdict::Warn(_) => Vec::new(),
+            RetentionDecision::Drop(due) => due.iter().map(|slot| slot.name.clone()).collect(),
+            RetentionDecision::Harmless | RetentionDecision::Warn(_) => Vec::new(),
         });
     let before = slots.clone();
     slots.all.retain(|name, _| !due.contains(name));

@@ -7,7 +7,7 @@ use surus_pure::cluster::Millis;
 use surus_pure::flow::standby::Standby;
 use surus_pure::machine::Flow;
 use surus_pure::node::standby::observed::Observed;
-use surus_pure::node::standby::repair::{Order, Repair, Symptom};
+use surus_pure::node::standby::repair::{Repair, RepairOrder, Symptom};
 use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::node::status;
 use surus_pure::postgres::version::Version;
@@ -53,7 +53,7 @@ fn observed<'a>(host: &'a Host, daemon: &'a Daemon, now: Millis) -> Observed<'a>
 /// Carries out the repairs that `symptom` calls for. Returns true if there is one.
 pub(crate) fn report(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> bool {
     let orders = decide(host, symptom, ctx).unwrap_or_default();
-    for Order { repair, reason } in &orders {
+    for RepairOrder { repair, reason } in &orders {
         ctx.log(host.at, reason);
         match *repair {
             Repair::Restart => {
@@ -73,7 +73,7 @@ pub(crate) fn report(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> bo
 }
 
 /// Returns `None` if no daemon is running, or if it could not write its journal.
-fn decide(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> Option<Vec<Order>> {
+fn decide(host: &mut Host, symptom: Symptom, ctx: &mut Context) -> Option<Vec<RepairOrder>> {
     let daemon = host.daemon.as_mut().filter(|daemon| daemon.journal_error.is_none())?;
     let mut supervisor = std::mem::take(&mut daemon.standby);
     let mut pending = Pending::new(host);

@@ -20,7 +20,7 @@ use surus_pure::cluster::facts::RemoteFacts;
 use surus_pure::cluster::standby_cluster::choice::best;
 use surus_pure::cluster::standby_cluster::handover::Token;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::cluster::state::{ClusterState, Order};
+use surus_pure::cluster::state::{ClusterState, PromotionOrder};
 use surus_pure::problem::Problem;
 
 /// The interval at which the operator repeats a command that has had no effect, in ms.
@@ -144,7 +144,7 @@ fn promote_this_site(world: &mut World, until: Millis) {
             timeline: wal.timeline(),
             lsn: lsn_of(wal.len().saturating_sub(1)),
         };
-        let order = Order { token: Some(token), even_if_remote_writes: false };
+        let order = PromotionOrder { token: Some(token), even_if_remote_writes: false };
         send(world, Command::PromoteCluster { order });
     } else if let Some(primary) = world.hosts.iter().find(|host| world.may_commit(host)) {
         let finding = second_site::this_site_lacks_commits(world, primary);

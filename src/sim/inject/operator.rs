@@ -13,10 +13,10 @@ use crate::model::host::Host;
 use crate::plan::config_changes::Settings;
 use crate::postgres::ManualPromotion;
 use surus_pure::cluster::state::command::Command;
-use surus_pure::cluster::state::{FailoverRequest, Order};
+use surus_pure::cluster::state::{FailoverRequest, PromotionOrder};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::flow::node::State;
-use surus_pure::node::situation::OperatorRequests;
+use surus_pure::node::situation::Requests;
 
 /// The time from the end of the faults until the operator checks the cluster, in ms.
 const CHECKS_AFTER_MS: Millis = 20_000;
@@ -25,7 +25,7 @@ const RESUME_RETRY_MS: Millis = 3_000;
 
 // ---- requests to one node
 
-pub fn request(world: &mut World, node: usize, change: impl FnOnce(&mut OperatorRequests)) {
+pub fn request(world: &mut World, node: usize, change: impl FnOnce(&mut Requests)) {
     if let Some(daemon) = &mut world.hosts[node].daemon {
         change(&mut daemon.requests);
         world.hosts[node].notify_soon(&mut world.ctx);
@@ -275,6 +275,6 @@ fn promote_cluster(world: &mut World) {
     let (Some(holder), false) = (world.holder(), writes) else { return };
     world.ctx.log(holder, "the operator promotes the cluster despite missing commits");
     world.client.protect_nothing();
-    let order = Order { token: None, even_if_remote_writes: true };
+    let order = PromotionOrder { token: None, even_if_remote_writes: true };
     propose(world, holder, Command::PromoteCluster { order });
 }

@@ -15,7 +15,7 @@ use crate::model::remote_site::{FOREVER, REMOTE, RemoteSite, RoleSwap};
 use crate::postgres::archiver;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::standby_cluster::hold;
-use surus_pure::cluster::state::Order;
+use surus_pure::cluster::state::PromotionOrder;
 use surus_pure::cluster::state::command::Command;
 use surus_pure::flow::node::State;
 
@@ -48,7 +48,7 @@ pub fn remote_writes(world: &mut World) {
 fn repeat_held_promotion(world: &mut World) {
     let is_wanted = !world.remote.writable && world.remote.change != RoleSwap::Returning;
     if is_wanted && is_held(&world.hosts) {
-        handover::send(world, Command::PromoteCluster { order: Order::default() });
+        handover::send(world, Command::PromoteCluster { order: PromotionOrder::default() });
     }
 }
 
@@ -143,7 +143,7 @@ pub(super) fn promote_cluster(world: &mut World) {
         world.remote.change = RoleSwap::Away(FOREVER);
     }
     world.remote.writable = false;
-    handover::send(world, Command::PromoteCluster { order: Order::default() });
+    handover::send(world, Command::PromoteCluster { order: PromotionOrder::default() });
 }
 
 /// Starts a role swap in which this site is the primary for `ms`.

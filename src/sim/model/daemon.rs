@@ -26,7 +26,7 @@ use surus_pure::node::cutover_role::acts_as;
 use surus_pure::node::promotion_restarts::PromotionRestarts;
 use surus_pure::node::requests::preparation::StopPreparation;
 use surus_pure::node::running_flows::{RetryWatch, UnusedLease};
-use surus_pure::node::situation::OperatorRequests;
+use surus_pure::node::situation::Requests;
 use surus_pure::node::situation::builder::SituationBuilder;
 use surus_pure::node::slots::release::Shortage;
 use surus_pure::node::standby::catch_up::Stall;
@@ -118,7 +118,7 @@ pub struct Daemon {
     pub rollout: Option<RunningFlow>,
     /// The most recently published facts, or `None` before the first.
     pub published: Option<Shared<Facts>>,
-    pub requests: OperatorRequests,
+    pub requests: Requests,
     /// The number of steps of all flows in this incarnation, including flow starts.
     pub steps: u64,
     /// The last situation that caused no transition.
@@ -211,7 +211,7 @@ impl Daemon {
             flows: Vec::new(),
             rollout: None,
             published: None,
-            requests: OperatorRequests::default(),
+            requests: Requests::default(),
             steps: 0,
             rested_in: None,
             notify_is_due: false,

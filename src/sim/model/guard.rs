@@ -6,7 +6,7 @@ use crate::engine::event::HostEvent;
 use crate::engine::rng::Clock;
 use surus_pure::cluster::Millis;
 use surus_pure::guard::Grant;
-use surus_pure::suspension::{Order, Suspension};
+use surus_pure::suspension::{GuardOrder, Suspension};
 
 /// The longest time that the kill takes after the deadline, in ms (SIGQUIT, 300 ms, SIGKILL, and
 /// load).
@@ -61,7 +61,7 @@ pub struct Guard {
     /// The open watchdog device that backs up the guard, if the plan has one and a leader needs it.
     pub watchdog: Option<Watchdog>,
     /// What the guard does once its deadline has passed.
-    pub(crate) order: Order,
+    pub(crate) order: GuardOrder,
     /// Whether the daemon has given an order since the guard was armed.
     pub(crate) is_instructed: bool,
     /// The time on the host's clock at which a daemon last attended to the guard.
@@ -88,7 +88,7 @@ impl Guard {
             found_at: 0,
             waking_until: 0,
             watchdog,
-            order: Order::INITIAL,
+            order: GuardOrder::INITIAL,
             is_instructed: false,
             instructed_at: 0,
             kept_alive_at: 0,

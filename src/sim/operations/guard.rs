@@ -5,7 +5,7 @@ use crate::model::guard::GuardProcess;
 use crate::model::host::Host;
 use surus_pure::guard::Grant;
 use surus_pure::operation::Report;
-use surus_pure::suspension::Order;
+use surus_pure::suspension::GuardOrder;
 
 pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
     let (local, incarnation) = (host.local(ctx), ctx.next_serial());
@@ -33,7 +33,7 @@ pub fn arm(host: &mut Host, epoch: u64, ctx: &mut Context) -> Progress {
         host.end_postgres(false, ctx);
     }
     host.guard.found_at = 0;
-    (host.guard.order, host.guard.is_instructed) = (Order::INITIAL, false);
+    (host.guard.order, host.guard.is_instructed) = (GuardOrder::INITIAL, false);
     host.guard.set_timer(host.postgres.is_active(), ctx);
     host.notify_bound(epoch, deadline, ctx);
     host.open_watchdog(ctx);

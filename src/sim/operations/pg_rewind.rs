@@ -10,7 +10,7 @@ use crate::plan::long_steps::Kind;
 use crate::postgres::replication::{copy_of, responding_source};
 use crate::postgres::slots::Slots;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::rewind::{Attempt, Setback, Verdict};
+use surus_pure::cluster::rewind::{Attempt, Setback, SetbackResponse};
 use surus_pure::operation::{Report, Source};
 
 /// The duration in ms up to which an error must cause no copy: a minute, less the clock's drift.
@@ -40,8 +40,10 @@ fn decide(world: &mut World, at: usize, setback: Setback, elapsed_ms: Millis) ->
     };
     let attempt = Attempt { now, epoch: daemon.core.cluster().epoch, copy, bytes: 0, in_cutover };
     match daemon.rewind_retries.decide(setback, attempt) {
-        Verdict::Retry(problem) => Done(Report::Diverged { yes: true, because: problem.into() }),
-        Verdict::Copy(problem) => {
+        SetbackResponse::Retry(problem) => {
+            Done(Report::Diverged { yes: true, because: problem.into() })
+        }
+        SetbackResponse::Copy(problem) => {
             let what = format!("{} gives up its data after a temporary error", host.name);
             world.checks.record("P9", is_temporary.then_some(what));
             Progress::Failed(problem)

@@ -1,5 +1,5 @@
 //! Tests a guard that is ordered to suspend, in the cases that need no cluster.
-use surus_pure::suspension::Order;
+use surus_pure::suspension::GuardOrder;
 
 use super::*;
 use crate::prerequisite::has_ptrace;
@@ -15,7 +15,7 @@ fn suspending_guard(home: &TestDir, server: &Child, limit_ms: u64) -> Guard {
     let guard = guard(home.path());
     guard.watch(server.id().cast_signed()).expect("the guard is given the postmaster");
     arm_for(&guard, 60_000);
-    guard.give_order(Order::Suspend { limit_ms });
+    guard.give_order(GuardOrder::Suspend { limit_ms });
     guard
 }
 

@@ -1,6 +1,6 @@
 //! Promise P8: the lease survives a stall, and is renewed as soon as the stall ends.
 use surus_pure::suspension::order::order;
-use surus_pure::suspension::{Order, StopReason};
+use surus_pure::suspension::{GuardOrder, StopReason};
 
 use super::*;
 
@@ -128,7 +128,7 @@ fn report_of_later_lease_ends_suspension() {
         assert_eq!(net.cores[holder].cluster().epoch, 1);
         order(&net.cores[holder], 1)
     };
-    let stop = Some(Order::Stop(StopReason::LeaseEnded));
+    let stop = Some(GuardOrder::Stop(StopReason::LeaseEnded));
     assert_ne!(order_after_report(1), stop);
     assert_eq!(order_after_report(2), stop);
 }

@@ -6,7 +6,7 @@ use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::{SqlFacts, Walsender};
 use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
 use surus_pure::config::{Dynamic, Tags};
-use surus_pure::node::situation::{OperatorRequests, Situation, Sources, compute};
+use surus_pure::node::situation::{Requests, Sources, compute};
 use surus_pure::operation::OfferKind;
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -60,7 +60,7 @@ fn ranked(own: &str, rows: &[Row]) -> Vec<(String, OfferKind)> {
         heard: &reports,
         silent: vec![],
         disconnected: vec![],
-        requests: OperatorRequests::default(),
+        requests: Requests::default(),
         methods: vec![],
         postmaster_alive: false,
         data_is_gone: false,

@@ -5,7 +5,7 @@ use super::prerequisites::check_requirements;
 use crate::node::NodeContext;
 use crate::node::health::disk_space::make_room_for_settings;
 use crate::postgres::Server;
-use crate::postgres::conf::validate::{Refusal, Scope, Subject, Verdict};
+use crate::postgres::conf::validate::{Refusal, Scope, SettingsCheck, Subject};
 use surus_pure::cluster::state::config_patch::merge;
 use surus_pure::config::dynamic::effective::dynamic_first;
 use surus_pure::config::section::by_role::holds_parameters;
@@ -71,7 +71,7 @@ async fn first_new_refusal(
     let segment_bytes = server.control().await.unwrap_or_default().wal_segment_bytes;
     let check = async |entries: &[Entry], scope: Scope| {
         let subject = Subject { entries, scope, segment_bytes, base: own.custom_conf.as_deref() };
-        let verdict = server.check_entries(subject, &Verdict::default()).await;
+        let verdict = server.check_entries(subject, &SettingsCheck::default()).await;
         verdict.failure().cloned().map_or(Ok(verdict), Err)
     };
     let mut checked: Vec<Vec<Entry>> = Vec::new();

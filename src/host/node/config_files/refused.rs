@@ -5,7 +5,7 @@ use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::hba_rules::{self, InvalidRule};
-use crate::postgres::conf::validate::{Refusal, Subject, Verdict};
+use crate::postgres::conf::validate::{Refusal, SettingsCheck, Subject};
 use surus_pure::postgres::guc::entries::{Entry, Kind};
 use surus_pure::postgres::guc::fallback::generated_settings;
 use surus_pure::postgres::guc::managed::is_owned;
@@ -17,7 +17,11 @@ use surus_pure::problem::Problem;
 /// Checks the entries that are about to be written, logs the rejected ones, and records the result
 /// for `doctor`. If the check fails, only the entries that are known to be invalid are rejected,
 /// because a start or a promotion must not depend on the check.
-pub(super) async fn check(context: &NodeContext, server: &Server, subject: Subject<'_>) -> Verdict {
+pub(super) async fn check(
+    context: &NodeContext,
+    server: &Server,
+    subject: Subject<'_>,
+) -> SettingsCheck {
     let mut previous = context.seen.borrow().settings.verdict.clone();
     if !context.seen.borrow().server.postmaster_alive {
         previous.expire_refusals();
@@ -78,7 +82,7 @@ pub(in crate::node) fn omission(refusal: &Refusal) -> String {
 
 /// Removes the rejected settings of the given kinds from `settings`, or restores their earlier
 /// values.
-pub(super) fn omit_refused(settings: &mut Parameters, verdict: &Verdict, kinds: &[Kind]) {
+pub(super) fn omit_refused(settings: &mut Parameters, verdict: &SettingsCheck, kinds: &[Kind]) {
     for Refusal { entry, kept, .. } in
         verdict.refusals().filter(|it| kinds.contains(&it.entry.kind))
     {
@@ -92,7 +96,11 @@ pub(super) fn omit_refused(settings: &mut Parameters, verdict: &Verdict, kinds: 
 /// Returns the text of pg_hba.conf, or `None` to keep the file. A rejected rule cannot be skipped,
 /// because later rules might admit a client that it was meant to deny. The rules that Surus last
 /// wrote are therefore kept; if there are none, only the rules above it are written.
-pub(super) fn hba_text(server: &Server, entries: &[Entry], verdict: &Verdict) -> Option<String> {
+pub(super) fn hba_text(
+    server: &Server,
+    entries: &[Entry],
+    verdict: &SettingsCheck,
+) -> Option<String> {
     let rules: Vec<&Entry> = entries.iter().filter(|entry| entry.kind == Kind::Hba).collect();
     let above = rules.iter().take_while(|rule| !verdict.refuses(rule));
     let above: Vec<String> = above.map(|rule| rule.text.clone()).collect();
@@ -107,7 +115,7 @@ pub(super) fn hba_text(server: &Server, entries: &[Entry], verdict: &Verdict) ->
 
 /// Returns the text of pg_ident.conf, or `None` to keep the current file. Its rules only grant
 /// access, so a rejected rule can be skipped.
-pub(super) fn ident_text(entries: &[Entry], verdict: &Verdict) -> Option<String> {
+pub(super) fn ident_text(entries: &[Entry], verdict: &SettingsCheck) -> Option<String> {
     let mut rules = entries.iter().filter(|entry| entry.kind == Kind::Ident).peekable();
     rules.peek()?;
     let accepted = rules.filter(|rule| !verdict.refuses(rule));

@@ -3,7 +3,7 @@ use super::refused::omit_refused;
 use super::{AWAITED_SLOTS, former_archive};
 use crate::node::NodeContext;
 use crate::postgres::Server;
-use crate::postgres::conf::validate::Verdict;
+use crate::postgres::conf::validate::SettingsCheck;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::standby_cluster::application_name;
 use surus_pure::config::value::method_options::keeps_restore_command;
@@ -49,7 +49,7 @@ pub(super) struct RoleSettings {
 pub(super) struct Inputs<'a> {
     pub(super) settings: &'a PostgresSettings,
     pub(super) control: &'a Control,
-    pub(super) verdict: &'a Verdict,
+    pub(super) verdict: &'a SettingsCheck,
 }
 
 impl Inputs<'_> {

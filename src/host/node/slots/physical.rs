@@ -13,7 +13,7 @@ use surus_pure::api::format::units;
 use surus_pure::cluster::facts::sql::{Slot, SqlFacts};
 use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::retention::{Space, WalUse, retained_alone, retains_old_wal};
-use surus_pure::node::slots::release::{Shortage, Verdict};
+use surus_pure::node::slots::release::{RetentionDecision, Shortage};
 use surus_pure::node::slots::{Node, Slots, keeps_unused_slots, release};
 use surus_pure::problem::{Problem, ResultExt};
 
@@ -132,12 +132,12 @@ impl Task for WalRelease {
             return Ok(());
         };
         let due = with_node(context, |node| match self.0.decide(node, space, wal) {
-            Verdict::Harmless => None,
-            Verdict::Warn(cause) => {
+            RetentionDecision::Harmless => None,
+            RetentionDecision::Warn(cause) => {
                 context.warn_once(&cause.warning());
                 None
             }
-            Verdict::Drop(due) => Some(announce_release(context, node, &due, space)),
+            RetentionDecision::Drop(due) => Some(announce_release(context, node, &due, space)),
         });
         let Some(due) = due else { return Ok(()) };
         context.seen.borrow_mut().released_slots = due.clone();

@@ -7,7 +7,7 @@ use crate::node::{NodeContext, config_files};
 use surus_pure::flow::standby::Standby;
 use surus_pure::machine::Flow;
 use surus_pure::machine::any::JournalEntry;
-use surus_pure::node::standby::repair::{Order, Repair, Symptom};
+use surus_pure::node::standby::repair::{Repair, RepairOrder, Symptom};
 use surus_pure::node::standby::supervisor::Supervisor;
 use surus_pure::view::Recorded;
 
@@ -47,7 +47,7 @@ pub(crate) fn report(context: &NodeContext, symptom: Symptom) -> Option<Repair> 
     orders.first().map(|order| order.repair)
 }
 
-fn log(context: &NodeContext, Order { repair, reason }: &Order, symptom: Symptom) {
+fn log(context: &NodeContext, RepairOrder { repair, reason }: &RepairOrder, symptom: Symptom) {
     match (repair, symptom) {
         (Repair::Postpone, _) => context.warn_once(reason),
         (Repair::Reconfigure, _) if findings(context).protection.is_some() => {

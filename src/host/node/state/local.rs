@@ -10,7 +10,7 @@ use crate::log::warn_once::Warnings;
 use crate::node::state::adoption::Adoption;
 use crate::node::state::failures::Failures;
 use crate::node::state::notices::Notices;
-use crate::postgres::conf::validate::Verdict;
+use crate::postgres::conf::validate::SettingsCheck;
 use crate::postgres::datadir::copy_id::SecondPrimary;
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::provision::progress::CopyProgress;
@@ -308,7 +308,7 @@ pub struct SettingsState {
     /// before the first check.
     pub vetted: Option<Parameters>,
     /// The result of the last check of the settings and rules that were to be written.
-    pub verdict: Verdict,
+    pub verdict: SettingsCheck,
 }
 
 /// The identity and flush state of the data directory's contents.

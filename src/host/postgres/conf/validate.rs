@@ -67,7 +67,7 @@ impl Refusal {
 
 /// The result of a check of PostgreSQL's configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Verdict {
+pub struct SettingsCheck {
     /// The rejections that are known without running the binary.
     known: Vec<Refusal>,
     /// The entries that were given to the binary; `None` if the next check must run it again.
@@ -75,10 +75,10 @@ pub struct Verdict {
     found: Vec<Refusal>,
     failure: Option<Problem>,
     /// The check of the entries with the earlier settings in place of the rejected ones.
-    with_kept: Option<Box<Verdict>>,
+    with_kept: Option<Box<SettingsCheck>>,
 }
 
-impl Verdict {
+impl SettingsCheck {
     pub(crate) fn refusals(&self) -> impl Iterator<Item = &Refusal> {
         self.known.iter().chain(&self.found)
     }
@@ -120,9 +120,13 @@ impl Server {
     }
 
     /// Finds the entries that PostgreSQL rejects, reusing `previous` if it covers the same entries.
-    pub(crate) async fn check_entries(&self, subject: Subject<'_>, previous: &Verdict) -> Verdict {
+    pub(crate) async fn check_entries(
+        &self,
+        subject: Subject<'_>,
+        previous: &SettingsCheck,
+    ) -> SettingsCheck {
         let Subject { entries, segment_bytes, .. } = subject;
-        let mut verdict = Verdict::default();
+        let mut verdict = SettingsCheck::default();
         match self.version().await {
             Ok(version) => verdict.known = known::refusals(self, entries, version, segment_bytes),
             Err(problem) => verdict.failure = Some(problem),
@@ -156,7 +160,7 @@ impl Server {
         &self,
         subject: Subject<'_>,
         in_effect: &Parameters,
-        (verdict, previous): (&mut Verdict, &Verdict),
+        (verdict, previous): (&mut SettingsCheck, &SettingsCheck),
     ) {
         let accepted = subject.entries.iter().filter(|entry| !verdict.refuses(entry));
         let mut entries: Vec<Entry> = accepted.cloned().collect();

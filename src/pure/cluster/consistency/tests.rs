@@ -103,8 +103,8 @@ fn replay_of_segment_switch_is_not_ahead_of_primary_that_flushes_the_rest() {
 fn standby_ahead_of_primary_stays_contradicted_when_primary_passes_it() {
     let replica = standby(2, 2, 500);
     let leader = report(1, primary(1, 2, 400), &[&replica]);
-    assert!(matches!(verdict(&replica, Some("n1"), &[&leader]), Verdict::Diverged(_)));
-    assert_eq!(verdict(&standby(3, 2, 400), Some("n1"), &[&leader]), Verdict::Same);
+    assert!(matches!(verdict(&replica, Some("n1"), &[&leader]), HistoryComparison::Diverged(_)));
+    assert_eq!(verdict(&standby(3, 2, 400), Some("n1"), &[&leader]), HistoryComparison::Same);
 
     let replica = report(1, replica, &[&leader]);
     assert!(matches!(Contradiction::of(&replica, &led_by(1)), Some(Contradiction::Ahead(_))));
@@ -190,6 +190,6 @@ fn unknown_timeline_is_no_divergence() {
     let polled = Polled::of(&own).expect("the server responds");
     let known = review(&known, &cluster, polled, &[&primary(1, 2, 900)], 1);
     add_to_report(&known, &cluster, &mut own);
-    assert_eq!(verdict(&own, Some("n1"), &[]), Verdict::Unknown);
+    assert_eq!(verdict(&own, Some("n1"), &[]), HistoryComparison::Unknown);
     assert!(!must_be_named(&own, &cluster));
 }

@@ -3,7 +3,7 @@ use super::cause::Cause;
 use crate::cluster::Millis;
 use crate::cluster::cutover::SwitchKind;
 use crate::cluster::state::lease_end::{LeaseEnd, Observations};
-use crate::cluster::state::{ClusterState, Decision, Verdict};
+use crate::cluster::state::{ClusterState, Decision, MemberVerdict};
 use crate::postgres::wal::lsn::Lsn;
 
 /// The previous primary and the circumstances of its replacement.
@@ -54,7 +54,7 @@ impl Previous {
 
 impl Decision {
     /// Returns the winner's verdict. The choice of the member that creates the cluster has none.
-    pub(crate) fn chosen(&self) -> Option<&Verdict> {
+    pub(crate) fn chosen(&self) -> Option<&MemberVerdict> {
         self.verdicts.iter().find(|verdict| verdict.outcome == "chosen")
     }
 

@@ -7,7 +7,7 @@ use super::eligibility::{Candidate, Election, Ineligible, eligible};
 use crate::cluster::consistency::is_unfit;
 use crate::cluster::facts::Facts;
 use crate::cluster::slots::watch::stranded_clients;
-use crate::cluster::state::{ClusterState, Verdict};
+use crate::cluster::state::{ClusterState, MemberVerdict};
 use crate::postgres::wal::lsn::Lsn;
 use crate::stored::verdict::OTHER_HISTORY;
 
@@ -20,7 +20,7 @@ pub fn rank(
     election: &Election,
     candidates: &[Candidate],
     last_primary: Option<u64>,
-) -> (Option<u64>, Vec<Verdict>) {
+) -> (Option<u64>, Vec<MemberVerdict>) {
     let score = |candidate: &Candidate| {
         let was_primary = last_primary == Some(candidate.id);
         evaluate(election, candidates, candidate).map(|score| Score { was_primary, ..score })
@@ -161,7 +161,7 @@ fn verdict(
     candidate: &Candidate,
     evaluated: &Result<Score, Ineligible>,
     (best, others): (Option<(&Score, &Candidate)>, &Rivals),
-) -> Verdict {
+) -> MemberVerdict {
     let (outcome, rule, inputs) = match evaluated {
         Err(why) => {
             let name = &candidate.member.name;
@@ -188,7 +188,7 @@ fn verdict(
     };
     let idle = cluster.inactive_request_reason(&candidate.member.name);
     let order = idle.map(|why| format!(" order=\"{why}\"")).unwrap_or_default();
-    Verdict {
+    MemberVerdict {
         member: candidate.member.name.clone(),
         outcome: outcome.into(),
         rule,

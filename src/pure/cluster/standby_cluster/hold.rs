@@ -7,7 +7,7 @@
 use super::handover::Token;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::promotion_hold::HoldRecord;
-use crate::cluster::state::{ClusterState, Order};
+use crate::cluster::state::{ClusterState, PromotionOrder};
 use crate::config::StandbyCluster;
 use crate::problem::{Problem, problem};
 
@@ -63,7 +63,7 @@ impl Tracker {
 /// Returns true if a promotion is pending that has no token and is not forced.
 fn has_plain_request(cluster: &ClusterState) -> bool {
     let Some(standby) = &cluster.standby else { return false };
-    let is_plain = standby.order.as_ref().is_none_or(|order| *order == Order::default());
+    let is_plain = standby.order.as_ref().is_none_or(|order| *order == PromotionOrder::default());
     is_plain && super::section(cluster.config.as_ref()).is_none()
 }
 

@@ -127,7 +127,7 @@ impl ClusterState {
 mod tests {
     use super::*;
     use crate::cluster::facts::sql::SqlFacts;
-    use crate::cluster::state::{Order, Standby};
+    use crate::cluster::state::{PromotionOrder, Standby};
 
     fn standby(name: &str, phase: Phase, streams: bool) -> Facts {
         let replication_state = streams.then(|| String::from("streaming"));
@@ -154,7 +154,7 @@ mod tests {
     fn demoted_site_repairs_only_data_older_than_the_awaited_token() {
         let awaiting = |token: Option<&str>| {
             let token = token.map(|text| text.parse().expect("a token"));
-            let order = Some(Order { token, even_if_remote_writes: false });
+            let order = Some(PromotionOrder { token, even_if_remote_writes: false });
             let standby = Standby { section: Default::default(), order, owes_demotion: false };
             ClusterState { standby: Some(standby), ..ClusterState::default() }
         };

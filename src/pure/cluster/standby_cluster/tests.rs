@@ -93,11 +93,11 @@ fn removing_section_does_not_promote_while_remote_writes() {
 #[test]
 fn operator_can_force_promotion_and_require_token() {
     let mut cluster = cluster();
-    let order = Order { token: None, even_if_remote_writes: true };
+    let order = PromotionOrder { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
     assert_eq!(check_promotion(&cluster, None), Ok(()));
     let token = Some("771:1:0/64".parse().expect("a token"));
-    let order = Order { token, even_if_remote_writes: true };
+    let order = PromotionOrder { token, even_if_remote_writes: true };
     assert_eq!(cluster.apply(13, Command::PromoteCluster { order }), Outcome::Done);
     assert!(
         check_promotion(&cluster, None)
@@ -146,7 +146,7 @@ fn promotion_is_held_only_for_a_primary_that_answers_after_a_plain_request() {
     assert!(causes_hold(&cluster, &unlisted));
 
     for (token, even_if_remote_writes) in [("771:1:0/10".parse().ok(), false), (None, true)] {
-        let order = Order { token, even_if_remote_writes };
+        let order = PromotionOrder { token, even_if_remote_writes };
         cluster.apply(12, Command::PromoteCluster { order });
         assert!(!is_held(&cluster, Some(true)));
     }
@@ -166,7 +166,7 @@ fn hold_lasts_until_the_request_is_repeated() {
     absent.observe(&cluster, &held);
     assert!(check_after_loss(&mut absent, &cluster).is_err(), "the next leader knows the hold");
 
-    cluster.apply(14, Command::PromoteCluster { order: Order::default() });
+    cluster.apply(14, Command::PromoteCluster { order: PromotionOrder::default() });
     tracker.state_changed(&cluster, true);
     tracker.observe(&cluster, &held);
     assert_eq!(check_after_loss(&mut tracker, &cluster), Ok(()), "a late report holds nothing");
@@ -204,7 +204,7 @@ fn saved_hold_is_reported_before_the_log_is_replayed() {
 #[test]
 fn promotion_waits_for_end_of_pause() {
     let mut cluster = cluster();
-    let order = Order { token: None, even_if_remote_writes: true };
+    let order = PromotionOrder { token: None, even_if_remote_writes: true };
     assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
     cluster.pause = Some(Pause::default());
     assert!(
@@ -244,7 +244,7 @@ fn leaving_standby_mode_is_recorded_before_promotion() {
         !cluster.needs_former_remote_archive(6, true)
             && !cluster.needs_former_remote_archive(7, false)
     );
-    let order = Order::default();
+    let order = PromotionOrder::default();
     let again = cluster.apply(14, Command::PromoteCluster { order });
     assert!(matches!(again, Outcome::Refused(_)), "the cluster is no longer a standby cluster");
 }
@@ -253,7 +253,7 @@ fn leaving_standby_mode_is_recorded_before_promotion() {
 #[test]
 fn restoring_section_cancels_promotion_request() {
     let mut cluster = cluster();
-    let order = Order { token: None, even_if_remote_writes: true };
+    let order = PromotionOrder { token: None, even_if_remote_writes: true };
     cluster.apply(11, Command::PromoteCluster { order });
     let patch = json!({"standby_cluster": {"host": "a", "port": 5433, "mine": 1}});
     cluster.apply(12, Command::PatchConfig { patch });
@@ -270,7 +270,7 @@ fn restoring_section_cancels_promotion_request() {
     let patch = json!({"standby_cluster": {"host": "b"}});
     cluster.apply(13, Command::PatchConfig { patch: patch.clone() });
     assert_eq!(follows(&cluster), (json!("b"), false), "another remote");
-    cluster.apply(14, Command::PromoteCluster { order: Order::default() });
+    cluster.apply(14, Command::PromoteCluster { order: PromotionOrder::default() });
     assert_eq!(follows(&cluster), (json!("b"), true));
     cluster.apply(15, Command::PatchConfig { patch });
     assert_eq!(
@@ -372,7 +372,7 @@ fn demoted_cluster_is_promoted_only_with_all_its_wal() {
     assert!(why.says("demoted on timeline 1 at 0/65") && why.says("0/64"), "{why}");
     assert!(asked(&demoted(2, 50)).is_err(), "the leader is on the previous timeline");
     let mut relinquished_epoch = demoted(2, 50);
-    let order = Order { token: None, even_if_remote_writes: true };
+    let order = PromotionOrder { token: None, even_if_remote_writes: true };
     relinquished_epoch.apply(12, Command::PromoteCluster { order });
     assert_eq!(asked(&relinquished_epoch), Ok(()), "the operator forces the promotion");
 }
@@ -404,7 +404,7 @@ fn demotion_abandons_all_previously_reserved_timelines() {
 fn active_standbys_block_promotion_unless_it_is_forced_or_has_current_token() {
     let is_allowed = |token: Option<&str>, even_if_remote_writes, timeline| {
         let (mut cluster, token) = (cluster(), token.and_then(|text| text.parse().ok()));
-        let order = Order { token, even_if_remote_writes };
+        let order = PromotionOrder { token, even_if_remote_writes };
         assert_eq!(cluster.apply(12, Command::PromoteCluster { order }), Outcome::Done);
         let remote = Some(Box::new(RemoteFacts { timeline, ..polled(&cluster, Some(false)) }));
         let mut leader = Facts { sql: Some(own(100)), remote, ..Facts::default() };

@@ -8,7 +8,9 @@ use serde_json::Value;
 
 use super::events::Event;
 use super::lease_end::LeaseEnd;
-use super::{CopyId, Decision, FailoverRequest, HistoryRow, Member, Order, Purpose, Status, Sync};
+use super::{
+    CopyId, Decision, FailoverRequest, HistoryRow, Member, PromotionOrder, Purpose, Status, Sync,
+};
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::phases::LeaderChange;
@@ -244,7 +246,7 @@ pub enum Command {
     /// The operator requests the promotion of a standby cluster.
     PromoteCluster {
         /// The conditions for the promotion.
-        order: Order,
+        order: PromotionOrder,
     },
     /// The standby leader has verified the promotion conditions. This is now a primary cluster.
     LeaveStandby {

@@ -143,7 +143,7 @@ pub struct Decision {
     /// A one-sentence description of the circumstances.
     pub reason: String,
     /// One verdict per member, ordered by Raft ID, and then one that describes the previous leader.
-    pub verdicts: Vec<Verdict>,
+    pub verdicts: Vec<MemberVerdict>,
     /// Wall-clock time in ISO 8601, for display only.
     pub at: String,
 }
@@ -151,7 +151,7 @@ pub struct Decision {
 /// The outcome for one member, and the rule behind it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Verdict {
+pub struct MemberVerdict {
     pub member: String,
     /// `chosen`, `eligible` or `refused`, or `previous` for the record of the previous leader.
     pub outcome: String,

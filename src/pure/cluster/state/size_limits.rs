@@ -96,7 +96,7 @@ mod tests {
     use super::*;
     use crate::cluster::state::event_log::EVENTS_MAX;
     use crate::cluster::state::events::Event;
-    use crate::cluster::state::{DECISIONS_MAX, Decision, HistoryRow, Standby, Verdict};
+    use crate::cluster::state::{DECISIONS_MAX, Decision, HistoryRow, MemberVerdict, Standby};
     use crate::config::HISTORY_MAX;
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
@@ -162,7 +162,7 @@ mod tests {
         let member = Member { name: text(MEMBERS_BYTES_MAX), ..Member::default() };
         let event = Event { at: text(35), what: text(1_500), operator: None };
         let verdict =
-            Verdict { member: text(63), outcome: text(8), rule: text(80), inputs: text(80) };
+            MemberVerdict { member: text(63), outcome: text(8), rule: text(80), inputs: text(80) };
         let decision = Decision {
             epoch: u64::MAX,
             winner: Some(text(63)),

@@ -98,7 +98,7 @@ impl Sender {
 
 /// The decision about one walsender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum SenderDecision {
     /// The walsender does not prolong the shutdown, or is within [`GRACE_MS`].
     Keep,
     /// The shutdown has to wait for the walsender.
@@ -154,34 +154,34 @@ impl Needs {
     }
 
     /// Returns one verdict for each of `senders`.
-    pub fn judge(&self, senders: &[Sender], at: Moment) -> Vec<Verdict> {
+    pub fn judge(&self, senders: &[Sender], at: Moment) -> Vec<SenderDecision> {
         // No time is gained while another client is awaited. A logical walsender can also depend on
         // a replica, through `synchronized_standby_slots`.
-        let is_waiting = senders.iter().any(|it| self.verdict(it, at) == Verdict::Await);
+        let is_waiting = senders.iter().any(|it| self.verdict(it, at) == SenderDecision::Await);
         let verdict = |sender| match self.verdict(sender, at) {
-            Verdict::End(Reason::NotNeeded) if is_waiting => Verdict::Keep,
+            SenderDecision::End(Reason::NotNeeded) if is_waiting => SenderDecision::Keep,
             verdict => verdict,
         };
         senders.iter().map(verdict).collect()
     }
 
-    fn verdict(&self, sender: &Sender, at: Moment) -> Verdict {
+    fn verdict(&self, sender: &Sender, at: Moment) -> SenderDecision {
         let await_unless = |is_over: bool, reason| match is_over {
-            true => Verdict::End(reason),
-            false => Verdict::Await,
+            true => SenderDecision::End(reason),
+            false => SenderDecision::Await,
         };
         let grace_ms =
             if at.stage == Stage::BeforeCheckpoint { BLOCKED_GRACE_MS } else { GRACE_MS };
         match sender.client {
-            _ if !sender.delays(at.stage) => Verdict::Keep,
+            _ if !sender.delays(at.stage) => SenderDecision::Keep,
             Client::Logical => await_unless(at.elapsed_ms >= LOGICAL_MS, Reason::Overdue),
             Client::Unknown
                 if at.stage == Stage::BeforeCheckpoint && at.elapsed_ms < LOGICAL_MS =>
             {
-                Verdict::Await
+                SenderDecision::Await
             }
-            _ if !self.includes(sender) && at.stage_ms < grace_ms => Verdict::Keep,
-            _ if !self.includes(sender) => Verdict::End(Reason::NotNeeded),
+            _ if !self.includes(sender) && at.stage_ms < grace_ms => SenderDecision::Keep,
+            _ if !self.includes(sender) => SenderDecision::End(Reason::NotNeeded),
             _ if self.unreachable.contains(&sender.name) => {
                 await_unless(at.stage_ms >= UNREACHABLE_MS, Reason::Unreachable)
             }

@@ -59,13 +59,13 @@ mod tests {
     use crate::cluster::failover::cause::{Cause, with_unused_timeline};
     use crate::cluster::failover::previous::Previous;
     use crate::cluster::state::command::Command;
-    use crate::cluster::state::{Decision, Lease, Member, Purpose, Verdict};
+    use crate::cluster::state::{Decision, Lease, Member, MemberVerdict, Purpose};
     use crate::postgres::wal::lsn::Lsn;
     use crate::postgres::wal::timeline_history::Switch;
 
     /// Returns a cluster whose holder was on the timeline `own` when it was granted timeline 4.
     fn granted(own: u32) -> ClusterState {
-        let chosen = Verdict {
+        let chosen = MemberVerdict {
             member: "a".into(),
             outcome: "chosen".into(),
             rule: String::new(),

@@ -13,7 +13,7 @@ use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::standby_cluster::handover::LACKS_HANDOVER;
 use crate::cluster::standby_cluster::peer::NAMED_BY_OPERATOR;
 use crate::cluster::state::lease_end::LeaseEnd;
-use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::state::{Decision, MemberVerdict};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
 use crate::postgres::wal::lsn::Lsn;
@@ -80,7 +80,7 @@ fn ranked<'a>(
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
     lower_bound: Lsn,
     wanted: Option<&'a str>,
-) -> (Option<RaftId>, Vec<Verdict>) {
+) -> (Option<RaftId>, Vec<MemberVerdict>) {
     let forced = wanted.filter(|_| ctx.cluster.failover.iter().any(|it| it.leader.is_none()));
     let lacks_wal =
         |it: &Facts| seen.lacks_handover(ctx.cluster, it) && forced != Some(it.name.as_str());
@@ -102,7 +102,7 @@ fn rank_members<'a>(
     fresh: impl Fn(RaftId) -> Option<&'a Facts>,
     lower_bound: Lsn,
     wanted: Option<&'a str>,
-) -> (Option<RaftId>, Vec<Verdict>) {
+) -> (Option<RaftId>, Vec<MemberVerdict>) {
     let timelines = seen.last_leader(ctx.cluster).timelines(ctx.cluster);
     let mut election = election(ctx, seen, &timelines, wanted);
     election.optime = election.optime.max(lower_bound);

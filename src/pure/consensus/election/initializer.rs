@@ -2,7 +2,7 @@
 use crate::backoff::Limits;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Ineligible, may_create};
-use crate::cluster::state::{Decision, Verdict};
+use crate::cluster::state::{Decision, MemberVerdict};
 use crate::cluster::{Millis, RaftId};
 use crate::consensus::context::Context;
 use crate::consensus::peers::gossip::Gossip;
@@ -82,7 +82,7 @@ struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    fn conclude(&self, verdicts: Vec<(Option<Score>, Verdict)>) -> Choice {
+    fn conclude(&self, verdicts: Vec<(Option<Score>, MemberVerdict)>) -> Choice {
         let best = verdicts.iter().filter_map(|(score, _)| *score).max();
         let decision = |winner: Option<String>, reason: &str| Decision {
             epoch: self.ctx.cluster.epoch + 1,
@@ -111,10 +111,10 @@ impl Survey<'_> {
 
     /// Evaluates one member. A member that restored a backup and was interrupted is preferred to a
     /// member that would start from scratch.
-    fn evaluate(&self, id: RaftId) -> (Option<Score>, Verdict) {
+    fn evaluate(&self, id: RaftId) -> (Option<Score>, MemberVerdict) {
         let name = self.ctx.cluster.name_of(id).unwrap_or("?").to_string();
         let reject = |rule: &str| {
-            let verdict = Verdict {
+            let verdict = MemberVerdict {
                 member: name.clone(),
                 outcome: "refused".into(),
                 rule: rule.into(),
@@ -155,7 +155,7 @@ impl Survey<'_> {
         if let Some(obstacle) = &facts.adoption_obstacle {
             return (score, reject(&format!("cannot be adopted: {obstacle}")).1);
         }
-        let verdict = Verdict {
+        let verdict = MemberVerdict {
             member: name,
             outcome: "eligible".into(),
             rule: match (has_data, facts.restored) {

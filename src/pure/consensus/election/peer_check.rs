@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use crate::cluster::facts::RemoteFacts;
     use crate::cluster::facts::sql::SqlFacts;
-    use crate::cluster::state::{Initialize, Member, Order, Standby};
+    use crate::cluster::state::{Initialize, Member, PromotionOrder, Standby};
     use crate::consensus::context::Example;
     use crate::consensus::io::Outbox;
     use crate::consensus::message::Greeting;
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn forced_promotion_overrides_peer_until_its_primary_is_in_service() {
-        let order = Some(Order { token: None, even_if_remote_writes: true });
+        let order = Some(PromotionOrder { token: None, even_if_remote_writes: true });
         let standby = Some(Standby { order, ..Standby::default() });
         let mut continuity = Continuity::Interrupted;
         continuity.update(&ClusterState { standby, ..cluster() }, true);

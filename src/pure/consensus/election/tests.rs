@@ -1,7 +1,7 @@
 use super::*;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::state::Verdict;
+use crate::cluster::state::MemberVerdict;
 use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
 use crate::consensus::context::Example;
 use crate::consensus::message::Greeting;
@@ -10,7 +10,7 @@ use crate::postgres::wal::lsn::Lsn;
 fn decision(winner: Option<&str>, rule: &str) -> Decision {
     let (winner, rule) = (winner.map(str::to_owned), rule.to_owned());
     let (member, outcome, inputs) = (String::from("a"), String::new(), String::new());
-    let verdicts = vec![Verdict { member, outcome, rule, inputs }];
+    let verdicts = vec![MemberVerdict { member, outcome, rule, inputs }];
     Decision { epoch: 1, winner, reason: String::new(), verdicts, at: String::new() }
 }
 

@@ -2,7 +2,7 @@ use super::*;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::phases::Phases;
 use crate::cluster::failover::previous::Previous;
-use crate::cluster::state::{Decision, Purpose, Verdict};
+use crate::cluster::state::{Decision, MemberVerdict, Purpose};
 
 #[test]
 fn failover_messages_name_both_primaries_and_the_cause() {
@@ -13,7 +13,7 @@ fn failover_messages_name_both_primaries_and_the_cause() {
         "primary b has not renewed its lease for 5 s; starting failover"
     );
     let (outcome, rule) = ("chosen".into(), "is furthest ahead".into());
-    let chosen = Verdict { member: "a".into(), outcome, rule, inputs: String::new() };
+    let chosen = MemberVerdict { member: "a".into(), outcome, rule, inputs: String::new() };
     let (cause, ttl_ms) = (Cause::Unreachable, 5_000);
     let previous = Previous { name: "b".into(), cause, ttl_ms, ..Previous::default() };
     let decision = Decision {
@@ -67,7 +67,7 @@ fn sync_set_message_lists_eligible_standbys() {
 #[test]
 fn messages_include_values_and_reasons() {
     let text = |command: Command| Summary(&command).to_string();
-    let verdict = |member: &str| Verdict {
+    let verdict = |member: &str| MemberVerdict {
         member: member.into(),
         outcome: String::new(),
         rule: "lags".into(),
@@ -86,7 +86,9 @@ fn messages_include_values_and_reasons() {
     );
     let order = |token: Option<&str>| {
         let token = token.map(|token| token.parse().expect("a token"));
-        text(Command::PromoteCluster { order: Order { token, ..Order::default() } })
+        text(Command::PromoteCluster {
+            order: PromotionOrder { token, ..PromotionOrder::default() },
+        })
     };
     assert_eq!(order(None), "promotion of the cluster requested");
     assert!(order(Some("771:3:0/64")).ends_with(", after replaying up to 771:3:0/64"));

@@ -131,7 +131,7 @@ pub fn is_name_recorded(view: &View) -> bool {
 
 /// The result of checking this node's changed description.
 #[derive(Debug, PartialEq)]
-pub(super) enum Verdict {
+pub(super) enum DescriptionCheck {
     Accepted,
     /// There is a conflict, but the local copy of the state may be outdated.
     Undecided,
@@ -152,17 +152,17 @@ impl Review {
         &mut self,
         ctx: &Context,
         report_of: impl Fn(RaftId) -> Option<&'a Facts>,
-    ) -> Verdict {
+    ) -> DescriptionCheck {
         let own = (ctx.own.id, &ctx.own.member);
         if check_against(ctx.cluster, own, |_| true).is_ok() {
             self.conflict_since = None;
-            return Verdict::Accepted;
+            return DescriptionCheck::Accepted;
         }
         if ctx.now < *self.conflict_since.get_or_insert(ctx.now) + CONFIRMATION_MS {
-            return Verdict::Undecided;
+            return DescriptionCheck::Undecided;
         }
         let checked = check_change(ctx.cluster, own, report_of);
-        checked.map_or_else(Verdict::Refused, |()| Verdict::Accepted)
+        checked.map_or_else(DescriptionCheck::Refused, |()| DescriptionCheck::Accepted)
     }
 }
 

@@ -1,5 +1,5 @@
 //! This node's requests to give up its vote or update its member record, repeated until satisfied.
-use super::description::{Review, Verdict};
+use super::description::{DescriptionCheck, Review};
 use crate::cluster::Millis;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
@@ -151,12 +151,12 @@ impl Requests {
         let (id, known) = (ctx.own.id, ctx.cluster.members.get(&ctx.own.id)?);
         let put = |member| Request::Put(Box::new(Command::SetMember { id, member }));
         self.refusal = match self.review.verdict(ctx, |other| gossip.recent(ctx, other)) {
-            Verdict::Accepted => {
+            DescriptionCheck::Accepted => {
                 self.refusal = None;
                 return Some(put(wanted));
             }
-            Verdict::Undecided => None,
-            Verdict::Refused(why) => Some(why),
+            DescriptionCheck::Undecided => None,
+            DescriptionCheck::Refused(why) => Some(why),
         };
         if (&known.name, &known.raft_addr) != (&wanted.name, &wanted.raft_addr) {
             return self.refusal.take().map(Request::Halt);

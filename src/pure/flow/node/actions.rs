@@ -133,7 +133,7 @@ mod tests {
     use crate::cluster::state::FailoverRequest;
     use crate::flow::node::State;
     use crate::machine::{Machine, Record};
-    use crate::node::situation::{HandOver, OperatorRequests};
+    use crate::node::situation::{HandOver, Requests};
     use crate::operation::ReinitOptions;
 
     /// Otherwise the candidate of an earlier switchover would get the lease, and a replica would be
@@ -145,7 +145,7 @@ mod tests {
         let mut node = Node { hand_over, reinit, ..Node::default() };
         let (request, candidate) = (FailoverRequest::default(), Some(String::from("c")));
         let build = ReinitOptions { from_leader: true, ..ReinitOptions::default() };
-        let requests = OperatorRequests { reinitialize: true, build, ..Default::default() };
+        let requests = Requests { reinitialize: true, build, ..Default::default() };
         let hand_over = Some(HandOver { request, candidate });
         let situation = Situation { hand_over, requests, ..Situation::default() };
         node.apply_situation_action(Action::TakeCandidate, &situation);

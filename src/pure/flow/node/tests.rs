@@ -8,9 +8,7 @@ use crate::cluster::facts::DataDirectory;
 use crate::cluster::state::Sync;
 use crate::cluster::state::command::Command;
 use crate::machine::{Machine, Record};
-use crate::node::situation::{
-    KnownCluster, LeaseStatus, LocalServer, OperatorRequests, SyncStatus,
-};
+use crate::node::situation::{KnownCluster, LeaseStatus, LocalServer, Requests, SyncStatus};
 use crate::operation::FlowInput;
 use crate::postgres::wal::lsn::Lsn;
 
@@ -273,7 +271,7 @@ fn stop_with_unresponsive_server(state_name: &str, unmanaged: bool) -> State {
         lease,
         cluster: cluster(Some("771")),
         local: server(None),
-        requests: OperatorRequests { stop: true, ..OperatorRequests::default() },
+        requests: Requests { stop: true, ..Requests::default() },
         ..Situation::default()
     };
     node.handle(Input::Event(Event::SituationChanged(Box::new(situation))));

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 
 use super::tests::{CLUSTER, present, upstream};
 use super::*;
-use crate::node::situation::{KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus};
+use crate::node::situation::{KnownCluster, LocalServer, Policy, Requests, StandbyStatus};
 use crate::operation::Remote;
 
 fn inspections() -> Vec<Inspection> {
@@ -67,11 +67,11 @@ fn situations() -> Vec<Situation> {
                             remote: has(2).then(Remote::default),
                             ..StandbyStatus::default()
                         },
-                        requests: OperatorRequests {
+                        requests: Requests {
                             stop: has(3),
                             reinitialize: has(4),
                             restart,
-                            ..OperatorRequests::default()
+                            ..Requests::default()
                         },
                         local: LocalServer {
                             postmaster_alive,

@@ -1,7 +1,7 @@
 //! Tests the assessment of one node in individual conditions.
 use super::*;
 use crate::node::situation::{
-    Demotion, KnownCluster, LocalServer, OperatorRequests, Policy, StandbyStatus,
+    Demotion, KnownCluster, LocalServer, Policy, Requests, StandbyStatus,
 };
 use crate::operation::Remote;
 use crate::postgres::wal::lsn::Lsn;
@@ -115,7 +115,7 @@ fn stopped_server_waits_until_pause_state_is_known() {
                 ..KnownCluster::default()
             },
             upstream: Some(upstream("b")),
-            requests: OperatorRequests { restart: true, ..OperatorRequests::default() },
+            requests: Requests { restart: true, ..Requests::default() },
             policy: Policy { is_returning, ..Policy::default() },
             ..Situation::default()
         };

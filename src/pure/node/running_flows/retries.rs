@@ -21,7 +21,7 @@ use crate::flow::standby_leader::{self, StandbyLeader};
 use crate::machine::any::{AnyMachine, Occurrence};
 use crate::machine::stack::Directive;
 use crate::machine::{Flow, Machine};
-use crate::node::situation::{LocalServer, OperatorRequests, Situation};
+use crate::node::situation::{LocalServer, Requests, Situation};
 use crate::operation::Source;
 use crate::postgres::wal::lsn::Lsn;
 use sync_step::SyncRetries;
@@ -49,7 +49,7 @@ struct Circumstances {
     reloads: u64,
     config_version: u64,
     is_paused: bool,
-    requests: OperatorRequests,
+    requests: Requests,
     is_failover_requested: bool,
     /// The lease epoch and the upstream. They are `None` while there is no primary, because a
     /// leader that cannot start obtains a new lease for each attempt.

@@ -5,8 +5,8 @@ use super::rollout::{has_lost_server, needs_primary, rollout_status};
 use super::standby_cluster::standby_status;
 use super::upstream::{clone_offers, timeline_behind_since, timeline_diverged_from, upstream};
 use super::{
-    HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy, Preparation,
-    Situation, Sources, SyncStatus,
+    HandOver, KnownCluster, LeaseStatus, LocalServer, Policy, Preparation, Requests, Situation,
+    Sources, SyncStatus,
 };
 use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
 use crate::cluster::RaftId;
@@ -59,7 +59,7 @@ pub fn compute(s: Sources) -> Situation {
             pause_ends: pause_ends(&s),
             is_returning: s.is_returning,
         },
-        requests: OperatorRequests {
+        requests: Requests {
             reinitialize: s.requests.reinitialize && leader_has_begun,
             ..s.requests
         },

@@ -82,7 +82,7 @@ pub(super) fn sources<'a>(
         heard,
         silent: Vec::new(),
         disconnected: Vec::new(),
-        requests: OperatorRequests::default(),
+        requests: Requests::default(),
         methods: Vec::new(),
         postmaster_alive: true,
         data_is_gone: false,
@@ -396,7 +396,7 @@ fn reinitialize_waits_until_leader_accepts_writes() {
         let sql = Some(SqlFacts { in_recovery, ..SqlFacts::default() });
         let (own, b) = (facts(1, "a", json!({})), Facts { sql, ..facts(2, "b", json!({})) });
         let heard = BTreeMap::from([(1, &own), (2, &b)]);
-        let requests = OperatorRequests { reinitialize: true, ..OperatorRequests::default() };
+        let requests = Requests { reinitialize: true, ..Requests::default() };
         let sources = sources(&led, (&dynamic, &settings), &heard);
         compute(Sources { requests, ..sources }).requests.reinitialize
     };

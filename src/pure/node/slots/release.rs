@@ -46,7 +46,7 @@ impl Retainer<'_> {
 
 /// What must be done about the WAL that slots retain.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Verdict<'a> {
+pub enum RetentionDecision<'a> {
     /// No slot retains enough WAL to fill the disk.
     Harmless,
     /// No slot is dropped, and the operator must act on this cause.
@@ -65,12 +65,17 @@ pub struct Shortage {
 impl Shortage {
     /// Decides which slots are dropped because their WAL is about to fill the disk. A slot that the
     /// operator declared is never dropped. Neither is a slot whose WAL would be retained anyway.
-    pub fn decide<'a>(&mut self, node: Node<'a>, space: Space, wal: WalUse) -> Verdict<'a> {
+    pub fn decide<'a>(
+        &mut self,
+        node: Node<'a>,
+        space: Space,
+        wal: WalUse,
+    ) -> RetentionDecision<'a> {
         let space = Space { free: space.free.saturating_add(wal.recycled), ..space };
         let retained = |slot: &Slot| retained_alone(slot, node.sql);
         let oldest = node.sql.slots.iter().max_by_key(|slot| retained(slot));
         let Some(oldest) = oldest.filter(|slot| space.is_endangered_by(retained(slot))) else {
-            return Verdict::Harmless;
+            return RetentionDecision::Harmless;
         };
         let (mut due, protected): (Vec<&Slot>, Vec<&Slot>) =
             node.sql.slots.iter().partition(|slot| is_expendable(node, slot));
@@ -83,12 +88,12 @@ impl Shortage {
             slots.chain(others).fold((wal.unarchived, Retainer::Archiver), larger);
         due.retain(|slot| space.is_endangered_by(retained(slot).saturating_sub(anyway)));
         if !due.is_empty() && (!self.began_with_archiver || space.is_very_low()) {
-            return Verdict::Drop(due);
+            return RetentionDecision::Drop(due);
         }
         let cause =
             if anyway > retained(oldest) / 2 { retainer } else { Retainer::Slot(&oldest.name) };
         self.began_with_archiver |= cause == Retainer::Archiver;
-        Verdict::Warn(cause)
+        RetentionDecision::Warn(cause)
     }
 }
 
@@ -191,7 +196,7 @@ mod tests {
         let space = Space { free: free_gb * GB, size: 100 * GB };
         on_leader(slots, is_paused, |node| {
             match Shortage::default().decide(node, space, WalUse::default()) {
-                Verdict::Drop(due) => due.iter().map(|slot| slot.name.clone()).collect(),
+                RetentionDecision::Drop(due) => due.iter().map(|slot| slot.name.clone()).collect(),
                 _ => Vec::new(),
             }
         })
@@ -207,9 +212,9 @@ mod tests {
                 Space { free: free_gb * GB, size: 100 * GB },
                 *wal,
             ) {
-                Verdict::Harmless => String::from("harmless"),
-                Verdict::Warn(cause) => format!("{cause:?}"),
-                Verdict::Drop(_) => String::from("drop"),
+                RetentionDecision::Harmless => String::from("harmless"),
+                RetentionDecision::Warn(cause) => format!("{cause:?}"),
+                RetentionDecision::Drop(_) => String::from("drop"),
             };
             rounds.iter().map(decide).collect()
         })

@@ -3,7 +3,7 @@
 //! At each retry, PostgreSQL runs restore_command, logs in to the upstream and logs an error. Each
 //! change of the interval costs a reload, so there are only two intervals.
 use super::observed::Observed;
-use super::repair::{Order, Repair};
+use super::repair::{Repair, RepairOrder};
 use crate::backoff::LONGEST_DELAY_MS;
 use crate::backoff::outage::commits_may_wait_for;
 use crate::cluster::Millis;
@@ -52,7 +52,7 @@ impl Reconnection {
     }
 
     /// Records one round. Returns the order to rewrite the files if the interval changes.
-    pub(super) fn observe(&mut self, node: Observed) -> Option<Order> {
+    pub(super) fn observe(&mut self, node: Observed) -> Option<RepairOrder> {
         // The end of a failed promotion leaves the standby as it was.
         if node.phase == Phase::Demoting {
             return None;
@@ -73,7 +73,7 @@ impl Reconnection {
             true => "this standby has not streamed for a minute; it now retries less often",
             false => "this standby retries a lost connection at the short interval again",
         };
-        Some(Order { repair: Repair::Reconfigure, reason: reason.into() })
+        Some(RepairOrder { repair: Repair::Reconfigure, reason: reason.into() })
     }
 
     fn lasting_interruption(&self, node: Observed) -> Option<Interruption> {

@@ -81,7 +81,7 @@ pub enum Repair {
 
 /// A repair, and its reason as a log message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Order {
+pub struct RepairOrder {
     pub repair: Repair,
     pub reason: String,
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::archive_bypass::{self, Start};
 use super::observed::Observed;
 use super::reconnection::Reconnection;
-use super::repair::{Order, Repair, Symptom};
+use super::repair::{Repair, RepairOrder, Symptom};
 use super::symptoms::{Response, Timers};
 use super::wal_sources::Restrictions;
 use crate::cluster::Millis;
@@ -144,7 +144,7 @@ impl Supervisor {
         node: Observed,
         symptom: Symptom,
         journal: &mut dyn AnyJournal,
-    ) -> io::Result<Vec<Order>> {
+    ) -> io::Result<Vec<RepairOrder>> {
         self.track_stored_finding(node, symptom);
         if node.phase == Phase::Promoting && !self.is_needed_in_promotion(symptom) {
             return Ok(Vec::new());
@@ -169,7 +169,7 @@ impl Supervisor {
                 let is_accepted = self.deliver(node, event, journal)?;
                 if is_accepted {
                     self.has_requested_restart = true;
-                    orders.push(Order { repair: Repair::Restart, reason });
+                    orders.push(RepairOrder { repair: Repair::Restart, reason });
                 }
             }
             Some(Response::Repair(order)) => {
@@ -242,7 +242,7 @@ impl Supervisor {
         &mut self,
         node: Observed,
         journal: &mut dyn AnyJournal,
-    ) -> io::Result<Option<Order>> {
+    ) -> io::Result<Option<RepairOrder>> {
         let Some(recovery) = self.findings(node).restart else { return Ok(None) };
         let is_same_recovery = node.is_running && recovery.pid == node.subject().recovery_pid;
         let is_managed = node.follows() || node.phase == Phase::Idle && recovery.pid.is_none();
@@ -255,7 +255,7 @@ impl Supervisor {
         }
         self.has_requested_restart = true;
         let reason = "restarting PostgreSQL for a repair that the previous daemon has begun";
-        Ok(Some(Order { repair: Repair::Restart, reason: reason.into() }))
+        Ok(Some(RepairOrder { repair: Repair::Restart, reason: reason.into() }))
     }
 
     fn recorded_restrictions(&self) -> Restrictions {
@@ -294,7 +294,11 @@ impl Supervisor {
 }
 
 /// Returns the order to rewrite the files of a running server whose restrictions have changed.
-fn reconfiguration(before: Restrictions, now: Restrictions, symptom: Symptom) -> Option<Order> {
+fn reconfiguration(
+    before: Restrictions,
+    now: Restrictions,
+    symptom: Symptom,
+) -> Option<RepairOrder> {
     let reason = match symptom {
         // The next start writes the files.
         Symptom::ServerExited | Symptom::ArchiveSkipped => return None,
@@ -304,7 +308,7 @@ fn reconfiguration(before: Restrictions, now: Restrictions, symptom: Symptom) ->
         _ if before.protects_wal => "this member's WAL no longer needs protection",
         _ => "enabling restore_command again",
     };
-    Some(Order { repair: Repair::Reconfigure, reason: reason.into() })
+    Some(RepairOrder { repair: Repair::Reconfigure, reason: reason.into() })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use super::held_replay::{Need, is_deliberate, patience_ms};
 use super::observed::Observed;
 use super::paused_replay::{is_too_low, needs_check};
 use super::recovery_timeline::Target;
-use super::repair::{Order, Repair, Symptom};
+use super::repair::{Repair, RepairOrder, Symptom};
 use super::torn_record::{Fork, ForkWatch, suspect_position};
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{Facts, Phase};
@@ -24,7 +24,7 @@ pub(super) enum Response {
     /// Pass the event to the flow, and restart the server for this reason if the flow accepts it.
     Restart(EventKind, String),
     /// Carry out a repair that needs no restart.
-    Repair(Order),
+    Repair(RepairOrder),
 }
 
 /// The duration of the symptoms that call for a repair only if they last.
@@ -166,7 +166,7 @@ impl Timers {
 }
 
 fn repair(repair: Repair, reason: String) -> Response {
-    Response::Repair(Order { repair, reason })
+    Response::Repair(RepairOrder { repair, reason })
 }
 
 fn remedy_for_held_replay(sql: &SqlFacts) -> &'static str {

@@ -6,7 +6,7 @@ use crate::model::host::Host;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::flow::node::State;
 use surus_pure::operation::Operation;
-use surus_pure::suspension::{Order, StopReason};
+use surus_pure::suspension::{GuardOrder, StopReason};
 
 /// Returns true if the host runs a primary under the lease that is current in the Raft log.
 fn is_rightful_primary(checks: &Checks, host: &Host) -> bool {
@@ -41,7 +41,7 @@ pub(crate) fn operation_begins(
         && host.state() == Some(State::Demoting);
     let is_stopped_anyway = host.guard_action(ctx).is_none();
     let is_suspended = host.postgres.is_suspended() && !is_stopped_anyway;
-    let is_kept = is_suspended && matches!(host.guard.order, Order::Suspend { .. });
+    let is_kept = is_suspended && matches!(host.guard.order, GuardOrder::Suspend { .. });
     if demotes && is_kept && is_rightful_primary(checks, host) {
         checks.violate("P8", format!("{} stops a primary that keeps its lease", host.name));
     }

@@ -5,8 +5,8 @@ use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
 use surus_pure::cluster::state::Sync;
 use surus_pure::cluster::sync::SyncStep;
 use surus_pure::node::situation::{
-    Demotion, HandOver, KnownCluster, LeaseStatus, LocalServer, OperatorRequests, Policy,
-    Preparation, RolloutStatus, Situation, StandbyStatus, SyncStatus,
+    Demotion, HandOver, KnownCluster, LeaseStatus, LocalServer, Policy, Preparation, Requests,
+    RolloutStatus, Situation, StandbyStatus, SyncStatus,
 };
 use surus_pure::operation::{Offer, OfferKind};
 
@@ -36,7 +36,7 @@ pub fn situation(b: &mut Bytes) -> Situation {
         timeline_behind_since: b.some(small).map(Into::into),
         timeline_diverged_from: b.some(small),
         hand_over: b.some(|b| HandOver { request: request(b), candidate: b.some(name) }),
-        requests: OperatorRequests {
+        requests: Requests {
             restart: b.flag(),
             repair_restart: rarely(b),
             rolling_restart: rarely(b),

@@ -5,7 +5,7 @@ use crate::engine::event::HostEvent;
 use crate::engine::rng::Rng;
 use surus_pure::cluster::{Millis, NEVER};
 use surus_pure::suspension::order::order;
-use surus_pure::suspension::{Action, Order, Poll, StopReason, Suspension};
+use surus_pure::suspension::{Action, GuardOrder, Poll, StopReason, Suspension};
 
 /// The interval at which the guard polls during a suspension, in ms.
 const POLL_MS: Millis = 100;
@@ -121,6 +121,6 @@ impl Host {
 
     /// Makes the guard stop PostgreSQL once the deadline has passed, until it is armed again.
     pub(crate) fn forbid_suspension(&mut self) {
-        self.guard.order = Order::Stop(StopReason::Requested);
+        self.guard.order = GuardOrder::Stop(StopReason::Requested);
     }
 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use tokio::sync::oneshot;
 
 use crate::node::state::scheduled_restart::ScheduledRestart;
-use surus_pure::node::situation::OperatorRequests;
+use surus_pure::node::situation::Requests;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::problem::Problem;
 
@@ -14,7 +14,7 @@ pub type RestartReply = oneshot::Sender<Result<(), Problem>>;
 #[derive(Default)]
 pub struct PendingRequests {
     /// Requests that the `node` flow has not picked up yet.
-    pub requests: RefCell<OperatorRequests>,
+    pub requests: RefCell<Requests>,
     /// Channel for the outcome of the requested restart; `None` if no client is waiting.
     pub restart_reply: RefCell<Option<RestartReply>>,
     pub scheduled_restart: RefCell<ScheduledRestart>,

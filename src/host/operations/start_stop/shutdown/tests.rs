@@ -13,7 +13,7 @@ use crate::postgres::testing::{Process, control_data, server_with_row};
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::stop::StopSignals;
-use surus_pure::cluster::stop::senders::{Client, Moment, Sender, Verdict};
+use surus_pure::cluster::stop::senders::{Client, Moment, Sender, SenderDecision};
 use surus_pure::flow::node::Node;
 use surus_pure::flow::switchover::Switchover;
 use surus_pure::machine::Machine;
@@ -255,7 +255,7 @@ async fn walsender_is_awaited_unless_primary_has_successor() {
         let at = Moment { stage: Stage::BeforeCheckpoint, elapsed_ms: 900, stage_ms: 900 };
         let (name, client) = (String::from("lagging"), Client::Replica);
         let sender = Sender { name, client, is_blocked: true, idle_ms: 0 };
-        Policy::of(&node.context).needs(at.stage).judge(&[sender], at) == [Verdict::Await]
+        Policy::of(&node.context).needs(at.stage).judge(&[sender], at) == [SenderDecision::Await]
     };
     assert!(is_awaited(&stopping_primary("shutting_down", 99)));
     assert!(!is_awaited(&stopping_primary("leading", 99)), "the server is only restarted");

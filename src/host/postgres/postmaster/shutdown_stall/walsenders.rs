@@ -9,7 +9,7 @@ use crate::postgres::Server;
 use crate::postgres::client::urgent;
 use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::stop::senders::{Client, Moment, Needs, Reason, Sender, Verdict};
+use surus_pure::cluster::stop::senders::{Client, Moment, Needs, Reason, Sender, SenderDecision};
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The walsenders that were running when a shutdown began.
@@ -71,9 +71,9 @@ impl Walsenders {
         for (walsender, verdict) in self.0.iter_mut().zip(needs.judge(&senders, at)) {
             match verdict {
                 _ if walsender.is_ended => {}
-                Verdict::Keep => {}
-                Verdict::Await => awaited.push(walsender.sender.describe()),
-                Verdict::End(reason) => walsender.end(reason),
+                SenderDecision::Keep => {}
+                SenderDecision::Await => awaited.push(walsender.sender.describe()),
+                SenderDecision::End(reason) => walsender.end(reason),
             }
             // The signal is repeated, because a walsender can block while it sends its last message.
             if walsender.is_ended

@@ -1,12 +1,12 @@
 use serde_json::json;
 
-use super::Verdict::{Await, Keep};
+use super::SenderDecision::{Await, Keep};
 use super::*;
 use crate::cluster::state::{Member, Sync};
 
 const BEFORE: Stage = Stage::BeforeCheckpoint;
 const WRITTEN: Stage = Stage::Written { timeline: 1, checkpoint: Lsn(99) };
-const END: Verdict = Verdict::End(Reason::NotNeeded);
+const END: SenderDecision = SenderDecision::End(Reason::NotNeeded);
 
 /// A primary whose WAL ends at 100, with the replicas n2 and n3.
 struct Fixture {
@@ -99,7 +99,10 @@ fn unneeded_sender_is_ended_only_if_it_prolongs_shutdown() {
     assert_eq!(needs.judge(&senders, at(WRITTEN, GRACE_MS)), [END, END]);
     let senders = [blocked("cdc", Client::Logical), behind];
     assert_eq!(needs.judge(&senders, at(BEFORE, 4_999)), [Await, Keep]);
-    assert_eq!(needs.judge(&senders, at(BEFORE, 5_000)), [Verdict::End(Reason::Overdue), END]);
+    assert_eq!(
+        needs.judge(&senders, at(BEFORE, 5_000)),
+        [SenderDecision::End(Reason::Overdue), END]
+    );
 }
 
 /// Promise P9.
@@ -111,9 +114,9 @@ fn needed_sender_is_awaited_while_it_progresses() {
     };
     for (client, limit_ms) in [(Client::Replica, 10_000), (Client::Receiver, 5_000)] {
         assert_eq!(verdict("n2", client, limit_ms - 1), Await);
-        assert_eq!(verdict("n2", client, limit_ms), Verdict::End(Reason::Stalled));
+        assert_eq!(verdict("n2", client, limit_ms), SenderDecision::End(Reason::Stalled));
     }
-    assert_eq!(verdict("n3", Client::Replica, 0), Verdict::End(Reason::Unreachable));
+    assert_eq!(verdict("n3", Client::Replica, 0), SenderDecision::End(Reason::Unreachable));
 }
 
 #[test]

@@ -85,9 +85,9 @@ fn conflict_is_final_only_after_time_to_catch_up() {
     example.own.member = Member { name: "n-2".into(), ..member(1) };
     let mut review = Review::default();
     let mut verdict = |example: &Example, now| review.verdict(&example.at(now), |_| None);
-    assert_eq!(verdict(&example, 61_000), Verdict::Undecided);
-    assert_eq!(verdict(&example, 65_999), Verdict::Undecided);
-    assert!(matches!(verdict(&example, 66_000), Verdict::Refused(_)));
+    assert_eq!(verdict(&example, 61_000), DescriptionCheck::Undecided);
+    assert_eq!(verdict(&example, 65_999), DescriptionCheck::Undecided);
+    assert!(matches!(verdict(&example, 66_000), DescriptionCheck::Refused(_)));
     example.cluster.members.remove(&2);
-    assert_eq!(verdict(&example, 67_000), Verdict::Accepted);
+    assert_eq!(verdict(&example, 67_000), DescriptionCheck::Accepted);
 }

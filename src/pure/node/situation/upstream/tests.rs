@@ -10,7 +10,7 @@ use crate::cluster::facts::{BuildProgress, Facts, RemoteFacts};
 use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::ClusterState;
 use crate::config::PostgresSettings;
-use crate::node::situation::{LeaseStatus, Situation, Sources};
+use crate::node::situation::{LeaseStatus, Sources, compute};
 use crate::postgres::state::PgState;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
