@@ -81,6 +81,8 @@ fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let (report, findings) = (Report::default(), Findings::default());
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
+    // Only the faults of this section are needed here. See `Dynamic::peer_cluster_in`.
+    read_peer(&top.child("peer_cluster"));
     parameters::check(&top.child("postgresql"), &findings);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
@@ -135,7 +137,6 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         ignored_slots: ignore_slots::read(top, findings),
         standby_cluster: standby_cluster(top),
         leaves_standby: false,
-        peer_cluster: read_peer(&top.child("peer_cluster")),
         warnings: Vec::new(),
     }
 }

@@ -433,7 +433,7 @@ impl FlowDriver<'_> {
 
     /// Terminates a daemon whose journal write failed or that crashed during the write. No effect
     /// of the step has been executed.
-    pub(super) fn fence(&mut self, problem: &io::Error) {
+    pub(crate) fn fence(&mut self, problem: &io::Error) {
         if JournalFate::of(problem) == Some(JournalFate::Refuses) {
             self.ctx.log(self.host.at, "could not write the journal; fencing this node");
             self.host.end_postgres(false, self.ctx);

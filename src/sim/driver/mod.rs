@@ -13,7 +13,7 @@ pub(crate) mod remote_monitor;
 pub(crate) mod rest;
 pub(crate) mod senders;
 mod shutdown_watch;
-pub(crate) mod side_flows;
+mod side_flows;
 pub(crate) mod situation;
 pub(crate) mod situation_inputs;
 pub(crate) mod slot_maintenance;

@@ -2,7 +2,6 @@
 use std::io;
 
 use crate::engine::context::Context;
-use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::machine::any::{AnyJournal, JournalEntry};
 
@@ -51,17 +50,4 @@ fn describe(JournalEntry { flow, from, to, cause, .. }: &JournalEntry) -> String
         Some(from) => format!("{flow} {from} → {to}, because {cause}"),
         None => format!("{flow} begins in {to}"),
     }
-}
-
-/// Records the flows' transitions for the coverage, and fences a daemon whose write has failed.
-/// Returns true if it did the latter.
-pub(crate) fn finish_event(world: &mut World, at: usize) -> bool {
-    let Some(daemon) = &mut world.hosts[at].daemon else { return false };
-    for (flow, from, to) in daemon.side_transitions.drain(..) {
-        world.checks.record_transition(flow, &from, &to);
-        world.checks.costs.count_record(at);
-    }
-    let Some(error) = daemon.journal_error.take() else { return false };
-    world.flows(at).fence(&error);
-    true
 }

@@ -9,8 +9,8 @@ use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
 use crate::driver::archive::history_files;
 use crate::driver::{
-    consensus, monitor, peer_monitor, pooler, remote_monitor, side_flows, slot_maintenance,
-    stale_connection, standby_maintenance, startup, wal_sources,
+    consensus, monitor, peer_monitor, pooler, remote_monitor, slot_maintenance, stale_connection,
+    standby_maintenance, startup, wal_sources,
 };
 use crate::fault::Fault;
 use crate::inject::{self, operator, sites};
@@ -47,7 +47,7 @@ impl World {
         match event {
             Event::Daemon { node, what, .. } => {
                 let is_idle = handle_daemon_event(self, node, what);
-                let is_fenced = side_flows::finish_event(self, node);
+                let is_fenced = finish_side_flows(self, node);
                 return is_idle && !is_fenced;
             }
             Event::Host { node, what } => handle_host_event(self, node, what),
@@ -189,6 +189,19 @@ fn handle_host_event(world: &mut World, node: usize, what: HostEvent) {
             commits::standby_flushed(world, node, generation, (from, flushed));
         }
     }
+}
+
+/// Records the side flows' transitions for the coverage, and fences a daemon whose write has
+/// failed. Returns true if it did the latter.
+fn finish_side_flows(world: &mut World, at: usize) -> bool {
+    let Some(daemon) = &mut world.hosts[at].daemon else { return false };
+    for (flow, from, to) in daemon.side_transitions.drain(..) {
+        world.checks.record_transition(flow, &from, &to);
+        world.checks.costs.count_record(at);
+    }
+    let Some(error) = daemon.journal_error.take() else { return false };
+    world.flows(at).fence(&error);
+    true
 }
 
 #[cfg(test)]

@@ -251,7 +251,6 @@ fn dynamic() -> Dynamic {
         ignored_slots: Vec::new(),
         standby_cluster: None,
         leaves_standby: false,
-        peer_cluster: None,
         warnings: Vec::new(),
     }
 }

@@ -74,9 +74,6 @@ pub struct Dynamic {
     pub standby_cluster: Option<StandbyCluster>,
     /// True if `standby_cluster` was removed and the cluster follows the remote until promotable.
     pub leaves_standby: bool,
-    /// The address of the other site, from the section `peer_cluster`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub peer_cluster: Option<StandbyCluster>,
     /// Warnings about adjusted and ignored settings.
     pub warnings: Vec<String>,
 }
