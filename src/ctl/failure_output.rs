@@ -79,6 +79,6 @@ mod tests {
     fn output_is_added_if_member_provides_it() {
         let whole = format!("{STRIPPED}: no backup");
         assert_eq!(shown(body(&whole)), [whole.as_str(); 3]);
-        assert_eq!(shown(json!({"state": "running"})), [STRIPPED; 3]);
+        assert_eq!(shown(json!("not a cluster")), [STRIPPED; 3]);
     }
 }

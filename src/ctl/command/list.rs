@@ -284,6 +284,9 @@ mod tests {
         let mut body = body();
         body["surus"]["members"] = json!({"pg2": {"build": {"method": "basebackup",
             "phase": "backing off", "next_attempt_s": 5, "problem": problem}}});
+        body["surus"]["members"]["pg2"]["diagnosis"] = json!({"cause": "copy_fails",
+            "severity": "warning", "description": "the copy fails", "error": problem,
+            "needs_operator": false, "remedy": ""});
         for width in [None, Some(60), Some(200)] {
             let drawn = text_for_width("batman", &typed(&body), Layout::default(), width);
             let lines: Vec<&str> = drawn.lines().filter(|line| line.contains("ENOSPC")).collect();

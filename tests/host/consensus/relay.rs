@@ -89,7 +89,7 @@ async fn tampered_bytes_are_never_delivered() {
         let mut b = node_with(hello(2), PASSWORD, 0).await;
         let (on, forged) = (Arc::new(Mutex::new(false)), forged.clone());
         let seen = on.clone();
-        let sent = move |bytes| match *seen.lock().expect("no panic") {
+        let sent = move |bytes| match std::mem::take(&mut *seen.lock().expect("no panic")) {
             true => change(bytes, &forged),
             false => bytes,
         };
