@@ -31,7 +31,9 @@ use recovery_target::{await_recovery, check_target};
 use start_stop::start;
 
 use crate::node::NodeContext;
-use crate::operations::bootstrap::retry::{Needs, with_retry};
+use crate::operations::bootstrap::retry::Needs::{Nothing, Primary, Recovered, Restored};
+use crate::operations::bootstrap::retry::with_retry;
+use replica::reuse_data_directory;
 use surus_pure::operation::{Operation as Op, Report, StartAs};
 use surus_pure::problem::Problem;
 
@@ -83,9 +85,7 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
     match operation {
         Op::InspectNode => Box::pin(inspect::inspect(node)),
         Op::ClearDataDirectory { permission } => Box::pin(data_directory::clear(node, permission)),
-        Op::ReuseDataDirectory { permission } => {
-            Box::pin(replica::reuse_data_directory(node, permission))
-        }
+        Op::ReuseDataDirectory { permission } => Box::pin(reuse_data_directory(node, permission)),
         Op::MoveDataDirectoryAside { suffix } => {
             Box::pin(async move { data_directory::move_aside(node, &suffix).await })
         }
@@ -96,26 +96,22 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
         Op::VerifyRestored { method } => {
             Box::pin(async move { bootstrap::verify_restored(node, mode, &method).await })
         }
-        Op::AwaitRecovery => {
-            Box::pin(with_retry(node, Needs::Restored, move || await_recovery(node)))
-        }
+        Op::AwaitRecovery => Box::pin(with_retry(node, Restored, move || await_recovery(node))),
         Op::AwaitRepair { method, obstacle, delay_ms } => {
             Box::pin(async move { await_repair(node, &method, &obstacle, delay_ms).await })
         }
-        Op::CheckTarget => Box::pin(with_retry(node, Needs::Recovered, move || check_target(node))),
+        Op::CheckTarget => Box::pin(with_retry(node, Recovered, move || check_target(node))),
         Op::CreateSuperuser => {
-            Box::pin(with_retry(node, Needs::Recovered, move || create_superuser(node)))
+            Box::pin(with_retry(node, Recovered, move || create_superuser(node)))
         }
-        Op::CreateRoles => Box::pin(with_retry(node, Needs::Primary, move || create_roles(node))),
+        Op::CreateRoles => Box::pin(with_retry(node, Primary, move || create_roles(node))),
         Op::RunPostBootstrap => {
-            Box::pin(with_retry(node, Needs::Primary, move || post_bootstrap(node, mode)))
+            Box::pin(with_retry(node, Primary, move || post_bootstrap(node, mode)))
         }
         Op::SealCluster => Box::pin(bootstrap::seal_cluster(node)),
 
         Op::StartPostgres { start_as } if is_bootstrap_start(node, &start_as) => {
-            Box::pin(async move {
-                with_retry(node, Needs::Nothing, || start(node, start_as.clone())).await
-            })
+            Box::pin(with_retry(node, Nothing, move || start(node, start_as.clone())))
         }
         Op::StartPostgres { start_as } => Box::pin(start(node, start_as)),
         Op::StopPostgres { mode } => Box::pin(start_stop::stop(node, mode)),

@@ -31,11 +31,16 @@ pub fn inject(world: &mut World, fault: Fault) {
     apply(world, fault);
 }
 
-pub(crate) fn apply(world: &mut World, fault: Fault) {
-    world.ctx.last_fault = Some(std::mem::discriminant(&fault));
+/// Restarts the measurements that count from the last fault.
+fn record_disturbance(world: &mut World, fault: &Fault) {
+    world.ctx.last_fault = Some(std::mem::discriminant(fault));
     world.ctx.faulted_at = world.ctx.now;
     world.checks.calm.disturbed_at = world.ctx.now;
     world.checks.costs.restart(world.ctx.now);
+}
+
+pub(crate) fn apply(world: &mut World, fault: Fault) {
+    record_disturbance(world, &fault);
     if targets_suspended_host(world, fault) {
         return;
     }

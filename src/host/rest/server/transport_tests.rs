@@ -43,8 +43,7 @@ impl Listener {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let address = listener.local_addr().expect("the listener is bound");
         let tls = Tls::of(&config).expect("a self-signed certificate");
-        let server =
-            listener::serve((vec![listener], unix_socket::open(&config)), tls, handle.into());
+        let server = listener::serve((vec![listener], unix_socket::open(&config)), tls, handle);
         actix::spawn(server.expect("the listeners are usable"));
         Listener { address, data_dir }
     }

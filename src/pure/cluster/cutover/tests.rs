@@ -82,7 +82,7 @@ fn cutover_excludes_pause_standby_cluster_and_another_cutover() {
         ClusterState { pause: Some(Pause::default()), ..three(json!({"pause": true})) };
     assert!(attempt(&mut paused, start()).contains("paused"));
     assert!(attempt(&mut after(1), start()).contains("a restore is in the state preparing"));
-    let patch = |count, patch| propose(&mut after(count), Command::PatchConfig { patch }.into());
+    let patch = |count, patch| propose(&mut after(count), Command::PatchConfig { patch });
     assert_eq!(patch(4, json!({"pause": true})), "");
     assert!(patch(5, json!({"pause": true})).contains("cannot be paused"));
     assert!(patch(4, json!({"standby_cluster": {"host": "a"}})).contains("standby cluster"));

@@ -103,7 +103,7 @@ fn circumstances(state: &ClusterState) -> Vec<Seen> {
 }
 
 fn set_pause(state: &mut ClusterState, pause: bool) -> bool {
-    propose(state, Command::PatchConfig { patch: json!({"pause": pause}) }.into()).is_empty()
+    propose(state, Command::PatchConfig { patch: json!({"pause": pause}) }).is_empty()
 }
 
 /// Gives the members that catch up the faults whose usual remedy is a request to them.
@@ -151,7 +151,7 @@ fn run(seen: &Seen, words: &[&str]) -> Result<(), String> {
         ["doctor"] | ["ctl", "list" | "why"] | ["ctl", "members", "replace", ..] => Ok(()),
         ["ctl", "edit-config", "-s", "synchronous_mode_strict=false"] => {
             let command = Command::PatchConfig { patch: json!({"synchronous_mode_strict": false}) };
-            let refusal = propose(&mut seen.view.cluster.clone(), command.into());
+            let refusal = propose(&mut seen.view.cluster.clone(), command);
             if refusal.is_empty() { Ok(()) } else { Err(refusal) }
         }
         ["ctl", "resume", "--leader-is-down", name] => {

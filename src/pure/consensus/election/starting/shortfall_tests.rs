@@ -25,7 +25,7 @@ pub(super) fn absent() -> Case {
 fn ended(mut case: Case, holder: RaftId, command: Command) -> Case {
     let cluster = &mut case.example.cluster;
     cluster.lease = Some(Lease::new(holder, cluster.epoch, 6_000, Purpose::Lead));
-    case.seen.record_end(Ending::of(cluster, &command.clone().into()).map(|it| it.end));
+    case.seen.record_end(Ending::of(cluster, &command).map(|it| it.end));
     cluster.apply(9, command);
     case
 }
@@ -213,7 +213,7 @@ fn clean_stop_binds_until_a_timeline_begins() {
     case.example.cluster.initialize = Initialize::Done { system_identifier: String::new() };
     let lease = Some(Lease::new(2, 4, 6_000, Purpose::Lead));
     let before = ClusterState { lease, ..case.example.cluster.clone() };
-    let ending = Ending::of(&before, &release(4, Cause::DaemonStopped, Some(548)).into());
+    let ending = Ending::of(&before, &release(4, Cause::DaemonStopped, Some(548)));
     explain(&case.example.at(1), (&Gossip::new(1), &case.seen), ending.as_ref(), &mut command);
     let cluster = &mut case.example.cluster;
     cluster.apply(10, command);
