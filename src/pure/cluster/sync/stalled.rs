@@ -22,7 +22,8 @@ impl Confirmations {
     /// synchronous set. `reports` are the unexpired reports, including the primary's.
     ///
     /// A standstill alone may be a fault of the primary, which then needs the standby as its
-    /// successor. Another member must have confirmed more, or the standby must report the fault.
+    /// successor. Another member must have confirmed more, or the standby must report the fault, or
+    /// its report must show WAL whose confirmation has not arrived.
     pub fn mark<'a>(
         &mut self,
         now: Millis,
@@ -42,11 +43,17 @@ impl Confirmations {
         let acknowledged = |row: &Walsender| row.acknowledged_lsn(&sql.synchronous_commit);
         let best = sql.replication.iter().filter(|row| counts(row)).map(acknowledged).max();
         for row in sql.replication.iter_mut().filter(|row| counts(row)) {
-            let has_fault =
-                primary_works && report_of(&row.application_name).is_some_and(cannot_store_wal);
+            let report = report_of(&row.application_name).filter(|_| primary_works);
+            let has_fault = report.is_some_and(cannot_store_wal);
             let is_awaited = ["sync", "quorum"].contains(&&*row.sync_state);
             let position = if is_awaited || has_fault { acknowledged(row) } else { row.flush_lsn };
-            if Some(position) < best || has_fault && position < sql.flush_lsn {
+            let own =
+                report.and_then(|it| it.sql.as_ref()).filter(|it| it.timeline == sql.timeline);
+            let is_confirmation_lost = own.is_some_and(|own| {
+                own.position() > row.flush_lsn || own.replay_lsn > acknowledged(row)
+            });
+            let has_evidence = has_fault || is_confirmation_lost;
+            if Some(position) < best || has_evidence && position < sql.flush_lsn {
                 let known = before.get(&row.application_name).filter(|(at, _)| *at == position);
                 let since = known.map_or(now, |(_, since)| *since);
                 self.0.insert(row.application_name.clone(), (position, since));
@@ -73,11 +80,15 @@ mod tests {
 
     /// Returns true if b, the only standby of a, is marked after two polls with these positions.
     fn is_marked(reports: &[Facts], positions: [u64; 2]) -> bool {
+        is_marked_after(2 * POLL_MS_MAX, reports, positions)
+    }
+
+    fn is_marked_after(ms: Millis, reports: &[Facts], positions: [u64; 2]) -> bool {
         let members = [(2, Member { name: "b".into(), ..Member::default() })].into();
         let sync = Some(Sync { leader: "a".into(), ..Sync::default() });
         let cluster = ClusterState { members, sync, ..ClusterState::default() };
         let mut confirmations = Confirmations::default();
-        [0, 2 * POLL_MS_MAX].into_iter().zip(positions).any(|(now, position)| {
+        [0, ms].into_iter().zip(positions).any(|(now, position)| {
             let replication = vec![Walsender {
                 application_name: "b".into(),
                 state: "streaming".into(),
@@ -103,5 +114,22 @@ mod tests {
         assert!(!is_marked(&[hung("b")], [5, 6]), "the standby is only slow");
         assert!(!is_marked(&[hung("b")], [9, 9]), "no commit waits");
         assert!(!is_marked(&[hung("a"), hung("b")], [5, 5]), "the standby may recover first");
+    }
+
+    /// The primary writes no more WAL while its only client waits. Promise P10.
+    #[test]
+    fn only_standby_is_stalled_if_its_confirmation_is_lost() {
+        let has = |timeline, lsn| {
+            let receive_lsn = Lsn(lsn);
+            let sql = SqlFacts { in_recovery: true, timeline, receive_lsn, ..SqlFacts::default() };
+            Facts { name: "b".into(), sql: Some(sql), ..Facts::default() }
+        };
+        assert!(is_marked_after(30_000, &[has(0, 9)], [5, 5]));
+        assert!(!is_marked_after(20_000, &[has(0, 9)], [5, 5]), "the link may only stall");
+        assert!(!is_marked_after(30_000, &[has(0, 9)], [5, 6]), "the link is only slow");
+        assert!(!is_marked_after(30_000, &[has(0, 5)], [5, 5]), "the primary may be at fault");
+        assert!(!is_marked_after(30_000, &[has(1, 9)], [5, 5]), "the WAL is of another timeline");
+        let hung = Facts { name: "a".into(), disk_hangs: true, ..Facts::default() };
+        assert!(!is_marked_after(30_000, &[hung, has(0, 9)], [5, 5]));
     }
 }
