@@ -87,6 +87,9 @@ pub fn waits(snapshot: &Snapshot, trusted: bool) -> BTreeMap<String, Vec<Diagnos
 
 /// Returns the command that ends the wait of commits for a standby, while they wait.
 pub fn commit_remedy(snapshot: &Snapshot) -> Option<&'static str> {
+    if !snapshot.fresh() && (snapshot.commits_are_blocked() || snapshot.commits_wait()) {
+        return Some("to commit without a standby, first start enough voters for a majority");
+    }
     if snapshot.commits_are_blocked() {
         return Some(
             "to commit without a standby, run `surus ctl edit-config -s \

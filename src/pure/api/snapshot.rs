@@ -167,6 +167,13 @@ impl<'a> Snapshot<'a> {
         self.heard(id).map(|heard| &*heard.facts)
     }
 
+    /// Returns the report of the server that accepts the cluster's writes. In a pause, this node's
+    /// server continues to accept them without a majority, although no leader is then known.
+    pub(crate) fn primary_facts(&self) -> Option<&'a Facts> {
+        let facts = if self.fresh() { self.leader_facts() } else { self.facts() };
+        facts.filter(|facts| facts.is_writable())
+    }
+
     /// Returns true if there is no leader, or no leader is known for certain.
     pub fn unlocked(&self) -> bool {
         self.leader().is_none()
@@ -282,13 +289,13 @@ impl<'a> Snapshot<'a> {
 
     /// Returns the number of waiting commits on the primary, if it is known.
     pub(crate) fn waiting_commits(&self) -> Option<u32> {
-        self.leader_facts().filter(|it| it.is_writable())?.waiting_commits
+        self.primary_facts()?.waiting_commits
     }
 
     /// Returns true if commits are waiting, or if the operator's own `synchronous_standby_names`
     /// would make the next one wait.
     pub(crate) fn commits_wait(&self) -> bool {
-        let sql = self.leader_facts().filter(|it| it.is_writable()).and_then(valid_sql_facts);
+        let sql = self.primary_facts().and_then(valid_sql_facts);
         self.waiting_commits() > Some(0)
             || self.dynamic.synchronous_mode == SynchronousMode::Off
                 && sql.is_some_and(lacks_standbys)
@@ -300,11 +307,11 @@ impl<'a> Snapshot<'a> {
         let sync = self.view.cluster.sync.as_ref();
         let named = sync.is_some_and(|sync| !sync.sync_standby.is_empty());
         // Strict mode keeps the last standby in the set after it is lost.
-        let primary = self.leader_facts().filter(|facts| facts.is_writable());
+        let primary = self.primary_facts();
         let is_lost = primary.filter(|_| self.dynamic.synchronous_mode_strict).is_some_and(|it| {
             it.lacks_confirmation || it.sql.as_ref().is_some_and(waits_for_absent_standbys)
         });
-        !off && (!named || is_lost) && self.leader().is_some()
+        !off && (!named || is_lost) && (self.leader().is_some() || primary.is_some())
     }
 
     /// Returns true if commits wait, because strict synchronous mode has no standby.

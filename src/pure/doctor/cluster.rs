@@ -207,7 +207,7 @@ fn missing_replica(snapshot: &Snapshot, suits: fn(&Tags) -> bool) -> Option<(Dia
 fn synchronous(snapshot: &Snapshot) -> Option<Finding> {
     let text = snapshot.without_synchronous()?;
     if snapshot.commits_wait() && !snapshot.commits_are_blocked() {
-        let names = &snapshot.leader_facts()?.sql.as_ref()?.synchronous_standby_names;
+        let names = &snapshot.primary_facts()?.sql.as_ref()?.synchronous_standby_names;
         let count = snapshot.waiting_commits().filter(|count| *count > 0);
         let count = count.map(|it| format!("; waiting sessions: {it}")).unwrap_or_default();
         let text = format!("{text} (synchronous_standby_names is '{names}'{count})");

@@ -256,3 +256,18 @@ fn unfinished_checks_of_a_member_are_one_finding() {
     assert_eq!(ids(&made), ["unchecked"]);
     assert!(found(&made)[0].sentence.ends_with("check a: timeout; could not check b: timeout"));
 }
+
+/// In a pause, the primary keeps running without a majority.
+#[test]
+fn waiting_commits_are_reported_without_a_majority() {
+    let mut made = fixture();
+    made.view.raft.quorum_at = 1;
+    made.facts(1).waiting_commits = Some(3);
+    let waits = found(&made).into_iter().find(|it| it.id == "commits_wait").expect("a finding");
+    assert!(waits.remedy.contains("majority") && !waits.remedy.contains("edit-config"));
+    made.view.own_id = 2;
+    assert!(
+        !ids(&made).contains(&"commits_wait".to_owned()),
+        "the leader's report may be outdated"
+    );
+}
