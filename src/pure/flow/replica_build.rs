@@ -353,8 +353,9 @@ impl FollowsSituation for ReplicaBuild {
     fn event_of(&self, what: Occurrence<'_>) -> Option<Event> {
         match what {
             Occurrence::Situation(situation) => Some(Event::of(situation)),
-            // A copy cannot end an outage, and is too expensive to repeat every few seconds.
-            Occurrence::DelayCutShort { has_changed: true, .. } => Some(Event::DelayCutShort),
+            Occurrence::DelayCutShort { has_changed, is_urgent } => {
+                (has_changed || is_urgent && self.may_hurry()).then_some(Event::DelayCutShort)
+            }
             _ => None,
         }
     }

@@ -30,6 +30,8 @@ pub(super) struct Window {
     /// The journal records, by node.
     pub(super) records: BTreeMap<usize, u64>,
     pub(super) has_outage: bool,
+    /// Whether that outage was one of a primary that lacked a required standby.
+    pub(super) has_blocked_commits: bool,
     pub(super) at_start: Totals,
 }
 

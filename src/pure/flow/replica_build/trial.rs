@@ -44,6 +44,11 @@ impl ReplicaBuild {
         self.trial.ends += u32::from(start_fault(input) == Some(StartFault::Unclear));
     }
 
+    /// Returns false if shorter delays would discard or repeat complete copies more often.
+    pub(super) fn may_hurry(&self) -> bool {
+        self.useless_copies == 0 && self.trial.ends == 0
+    }
+
     /// Returns the backoff before the next start on the same copy.
     pub(super) fn start_delay_ms(&self) -> Millis {
         self.retry_ms(self.trial.starts.saturating_sub(1))

@@ -6,12 +6,13 @@
 mod sync_step;
 
 use crate::backoff::LONGEST_DELAY_MS;
-use crate::backoff::outage::lacks_primary;
+use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
 use crate::chart::Name;
 use crate::cluster::Millis;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::ClusterState;
+use crate::cluster::sync::waits_for_absent_standbys;
 use crate::config::Dynamic;
 use crate::flow::cutover::{self, Cutover};
 use crate::flow::node::{Node, State};
@@ -62,6 +63,8 @@ struct Circumstances {
     leader_timeline: u32,
     /// True if the next attempt may end an outage (P10) or stop a second primary (P1).
     is_urgent: bool,
+    /// True if there is a primary, but its commits may wait for this member.
+    blocks_commits: bool,
 }
 
 impl Circumstances {
@@ -74,6 +77,11 @@ impl Circumstances {
         let may_write =
             local.armed.is_some() || local.postmaster_alive && is_primary && !local.foreign;
         let leader_sql = leader.filter(|it| it.name != name).and_then(|it| it.sql.as_ref());
+        // Strict mode keeps a lost standby in the set, but any other replica would replace it.
+        let lacks_standby = cluster.waits_from_the_start(dynamic)
+            && leader_sql.is_some_and(waits_for_absent_standbys);
+        let blocks_commits =
+            !is_outage && (lacks_standby || commits_may_wait_for(name, cluster, dynamic));
         let mut circumstances = Circumstances {
             reloads,
             config_version: situation.cluster.config_version,
@@ -84,7 +92,8 @@ impl Circumstances {
             upstream: None,
             remote_timeline: situation.standby.remote_timeline,
             leader_timeline: leader_sql.map_or(0, |sql| sql.timeline),
-            is_urgent: situation.cluster.awaits_member || may_write,
+            is_urgent: situation.cluster.awaits_member || blocks_commits || may_write,
+            blocks_commits,
         };
         if !is_outage {
             circumstances.epoch = cluster.lease.as_ref().map(|lease| lease.epoch);
@@ -209,8 +218,12 @@ impl RetryWatch {
         }
         let wait =
             self.wait.filter(|it| it.flow == machine.flow() && it.visit == machine.visit())?;
-        let (has_changed, is_urgent) = (self.has_changed, self.circumstances.is_urgent);
-        let cut_short = Occurrence::DelayCutShort { has_changed, is_urgent };
+        // A copy cannot replace a missing primary, and is too expensive to repeat in vain.
+        let is_urgent = match machine.flow() {
+            ReplicaBuild::ID => self.circumstances.blocks_commits,
+            _ => self.circumstances.is_urgent,
+        };
+        let cut_short = Occurrence::DelayCutShort { has_changed: self.has_changed, is_urgent };
         (self.is_hastened() && now >= wait.earliest_at).then_some(cut_short)
     }
 }

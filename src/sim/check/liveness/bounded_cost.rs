@@ -37,11 +37,13 @@ const LOG_ENTRIES_MAX: usize = 2_200;
 /// Reports the first cost that has exceeded its limit in the window that ends now.
 pub(crate) fn excessive_cost(world: &mut World) -> Option<String> {
     let (now, is_outage) = (world.ctx.now, is_outage(world));
+    let are_commits_blocked = is_outage && world.leader().is_some();
     let costs = &mut world.checks.costs;
     match &mut costs.window {
         None if now < costs.injected_at + SETTLING_MS => return None,
         Some(window) if now < window.began_at + WINDOW_MS => {
             window.has_outage |= is_outage;
+            window.has_blocked_commits |= are_commits_blocked;
             return None;
         }
         _ => {}
@@ -75,6 +77,7 @@ impl Window {
 
     fn operations_max(&self, step: &Step) -> u64 {
         match (step.flow, step.state) {
+            (ReplicaBuild::ID, _) if self.has_blocked_commits => URGENT_ATTEMPTS_MAX,
             (ReplicaBuild::ID | Bootstrap::ID, _) => ATTEMPTS_MAX,
             (_, "adjusting_sync") => URGENT_ATTEMPTS_MAX,
             // A standby is also compared with each member that tries to lead.

@@ -1,9 +1,8 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::backoff::outage::commits_may_wait_for;
 use crate::chart::Names;
-use crate::cluster::state::{FailoverRequest, Lease, Purpose};
+use crate::cluster::state::{FailoverRequest, Lease, Purpose, Sync};
 use crate::machine::{FollowsSituation, Record};
 use crate::operation::WipePermission;
 use crate::postgres::state::PgState;
@@ -167,4 +166,29 @@ fn build_keeps_its_delay_during_outage_until_reload() {
         (replica.cluster.lease, replica.reloads) = (None, reloads);
         assert_eq!(replica.is_told(&build, 9_000), expected);
     }
+}
+
+/// Promise P10.
+#[test]
+fn build_keeps_its_shortest_delay_while_commits_wait() {
+    let is_told = |is_strict: bool, standbys: &[&str], useless_copies| {
+        let mut replica = Replica::new();
+        let config = json!({"synchronous_mode": "quorum", "synchronous_mode_strict": is_strict});
+        replica.configure(&config);
+        let sync_standby = standbys.iter().map(|name| name.to_string()).collect();
+        replica.cluster.sync = Some(Sync { sync_standby, ..Sync::default() });
+        let synchronous_standby_names = standbys.concat();
+        replica.leader.sql = Some(SqlFacts { synchronous_standby_names, ..SqlFacts::default() });
+        replica.observe();
+        let new = ReplicaBuild::new("b", WipePermission::OwnLeftovers, vec![], Default::default());
+        let build = ReplicaBuild { useless_copies, ..new };
+        replica.enter(&at("checking", build.clone()));
+        let build = at("backing_off", build);
+        replica.enter(&build);
+        replica.is_told(&build, 2_000)
+    };
+    assert!(is_told(true, &[], 0));
+    assert!(is_told(true, &["c"], 0), "the last standby is lost");
+    assert!(!is_told(false, &[], 0), "the primary commits alone");
+    assert!(!is_told(true, &[], 1), "each round loads the primary with a complete copy");
 }
