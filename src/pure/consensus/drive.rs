@@ -215,6 +215,7 @@ impl Consensus {
                 let message = PeerMessage::join(ctx.own.id, *member);
                 self.gossip.send_to_all(&mut self.out, &message);
             }
+            Some(Request::KeepVote) => self.requests.vote_given_up(&mut self.out),
             Some(Request::Leave) if ctx.role.arbiter == ctx.own.id => {
                 self.handle_leave_request(ctx.own.id);
             }

@@ -1,9 +1,10 @@
 //! This node's requests to give up its vote or update its member record, repeated until satisfied.
 use super::description::{DescriptionCheck, Review};
-use crate::cluster::Millis;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::state::Member;
 use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::{Millis, RaftId};
+use crate::config::POLL_MS_MAX;
 use crate::consensus::context::Context;
 use crate::consensus::io::{Outbox, Output};
 use crate::consensus::peers::gossip::Gossip;
@@ -12,12 +13,16 @@ use crate::problem::Problem;
 
 /// The interval in ms between repetitions of an unanswered request.
 const REPEAT_MS: Millis = 500;
+/// The time in ms without a message after which a stopping node no longer waits for a voter.
+const SILENT_MS: Millis = 3 * POLL_MS_MAX;
 
 #[derive(Default)]
 pub struct Requests {
     /// The ticket of the request to give up the vote.
     leaving: Option<u64>,
     leave_asked_at: Millis,
+    /// The time at which that request was first due.
+    leaving_since: Option<Millis>,
     member_proposed_at: Option<Millis>,
     /// This node's record in the Raft log, as of the last check.
     logged: Option<LoggedMember>,
@@ -60,6 +65,8 @@ impl LoggedMember {
 pub enum Request {
     /// Asks the arbiter to demote this node to a learner.
     Leave,
+    /// Ends the request to give up the vote, because the other voters need that vote.
+    KeepVote,
     /// Proposes a command.
     Put(Box<Command>),
     /// Announces this node's new address to all peers, because no arbiter is dialing it.
@@ -81,10 +88,10 @@ impl Requests {
 
     /// Asks to give up this node's vote before it stops. The result is a receipt with this ticket.
     pub fn give_up_vote(&mut self, ticket: u64) {
-        (self.leaving, self.leave_asked_at) = (Some(ticket), 0);
+        (self.leaving, self.leave_asked_at, self.leaving_since) = (Some(ticket), 0, None);
     }
 
-    /// Completes the request, because this node is a learner or has no vote to give up.
+    /// Completes the request, because this node is a learner or must keep its vote.
     pub fn vote_given_up(&self, out: &mut Outbox) {
         if let Some(ticket) = self.leaving {
             out.push(Output::Receipt { ticket, outcome: Ok(Outcome::Done) });
@@ -114,10 +121,14 @@ impl Requests {
         }
         let has_arbiter = ctx.role.arbiter != 0;
         if self.is_leaving() && must_ask_to_leave(ctx, raft) {
+            let since = *self.leaving_since.get_or_insert(ctx.now);
             let due = ctx.now >= self.leave_asked_at + REPEAT_MS && has_arbiter;
             return due.then(|| {
                 self.leave_asked_at = ctx.now;
-                Request::Leave
+                match completes_bare_majority(ctx, raft.voters(), gossip, since) {
+                    true => Request::KeepVote,
+                    false => Request::Leave,
+                }
             });
         }
         let logged = self.logged.filter(|logged| logged.applied == ctx.cluster.applied);
@@ -167,6 +178,25 @@ impl Requests {
     }
 }
 
+/// Returns true if the voters have a majority only with this node, and would need as many votes
+/// without it. The arbiter would then refuse the demotion until a silent voter returns, and the
+/// cluster has no primary until this node has restarted (P10).
+///
+/// Silence counts only after the request, made at `since`, has been sent twice, because a daemon
+/// that was frozen has not read its messages yet.
+fn completes_bare_majority(
+    ctx: &Context,
+    voters: &[RaftId],
+    gossip: &Gossip,
+    since: Millis,
+) -> bool {
+    let is_silent = |id: &&RaftId| {
+        **id != ctx.own.id && ctx.now >= gossip.last_message_at(**id).unwrap_or(since) + SILENT_MS
+    };
+    let silent = voters.iter().filter(is_silent).count();
+    ctx.now >= since + 2 * REPEAT_MS && 2 * silent + 1 == voters.len()
+}
+
 /// Returns true if this node is one of several voters.
 pub fn must_ask_to_leave(ctx: &Context, raft: &Raft) -> bool {
     let voters = raft.voters();
@@ -193,6 +223,7 @@ mod tests {
         let (raft, gossip) = (Raft::example(2), Gossip::new(1));
         times.map(|now| match requests.repeat(&example.at(now), &raft, &gossip) {
             Some(Request::Leave) => "leave",
+            Some(Request::KeepVote) => "keep",
             Some(Request::Put(_)) => "put",
             Some(Request::Move(_)) => "move",
             Some(Request::Halt(_)) => "halt",
@@ -237,5 +268,23 @@ mod tests {
             must_ask_to_leave(&example.at(0), &Raft::example(voters))
         };
         assert!(must_ask(1, 2) && !must_ask(1, 1) && !must_ask(9, 2));
+    }
+
+    /// Promise P10.
+    #[test]
+    fn stop_does_not_wait_for_a_silent_voter_if_the_vote_is_needed() {
+        let keeps_vote = |voters, heard: &[RaftId], now| {
+            let example = Example::of(ClusterState::default());
+            let (raft, mut requests) = (Raft::example(voters), Requests::default());
+            let gossip = Gossip::with_answers(&example.at(now), heard);
+            requests.give_up_vote(7);
+            let mut request = |at| requests.repeat(&example.at(at), &raft, &gossip);
+            assert!(matches!(request(10_000), Some(Request::Leave)));
+            matches!(request(now), Some(Request::KeepVote))
+        };
+        assert!(keeps_vote(3, &[2], 13_000) && keeps_vote(5, &[2, 3], 13_000));
+        assert!(!keeps_vote(3, &[2], 12_000), "the voter may still connect");
+        assert!(!keeps_vote(3, &[2, 3], 13_000) && !keeps_vote(5, &[2, 3, 4], 13_000));
+        assert!(!keeps_vote(2, &[], 13_000), "the other node can continue alone after a stall");
     }
 }
