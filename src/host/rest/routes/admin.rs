@@ -125,6 +125,7 @@ pub async fn patch_config(handle: &Handle, body: Body<'_>, role: RestRole) -> Re
     }
     let patch = config::with_case_variants_deleted(&current, Value::Object(patch));
     let patch = default_ttl::patch(&current, patch);
+    let patch = config::with_followed_section(&handle.view.borrow().cluster, patch);
     let merged = config::patched(&current, &patch);
     if let Err(answer) = may_change(handle, &merged, &demoted) {
         return answer.into();

@@ -5,6 +5,7 @@
 use serde_json::{Map, Value};
 
 use crate::api::Answer;
+use crate::cluster::state::ClusterState;
 use crate::cluster::state::config_patch::merge;
 use crate::config::dynamic::ignore_slots::covers_nothing;
 use crate::config::dynamic::permanent_slots;
@@ -36,6 +37,17 @@ pub fn with_case_variants_deleted(current: &Value, mut patch: Value) -> Value {
         let others = stored.keys().filter(|name| is_given(name) && !given.contains_key(*name));
         let others: Vec<(String, Value)> = others.map(|name| (name.clone(), Value::Null)).collect();
         given.extend(others);
+    }
+    patch
+}
+
+/// Extends a patch that cancels a pending promotion, so that it restores the whole section
+/// `standby_cluster`. The request has removed that section, but its settings are still in effect.
+pub fn with_followed_section(cluster: &ClusterState, mut patch: Value) -> Value {
+    let is_removed = cluster.config.as_ref().is_some_and(|it| it["standby_cluster"].is_null());
+    let given = patch.get_mut("standby_cluster").filter(|given| given.is_object() && is_removed);
+    if let Some((given, standby)) = given.zip(cluster.standby.as_ref()) {
+        *given = patched(&standby.section, given);
     }
     patch
 }

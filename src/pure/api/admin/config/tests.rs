@@ -215,3 +215,21 @@ fn stored_invalid_value_does_not_block_change_in_same_section() {
     assert_eq!(check(&different(Some(&stored), next.as_object().expect("an object"))), Ok(()));
     assert_eq!(check_values(Some(&stored), &next), Ok(()));
 }
+
+#[test]
+fn canceled_promotion_restores_the_whole_section() {
+    let section = json!({"host": "a", "port": 5432, "recovery_min_apply_delay": "1h"});
+    let standby = crate::cluster::state::Standby { section, order: None, owes_demotion: false };
+    let mut cluster =
+        ClusterState { config: Some(json!({})), standby: Some(standby), ..ClusterState::default() };
+    let cancel = json!({"standby_cluster": {"host": "b", "port": null}});
+    assert_eq!(
+        with_followed_section(&cluster, cancel.clone()),
+        json!({"standby_cluster": {"host": "b", "recovery_min_apply_delay": "1h"}})
+    );
+    for other in [json!({"ttl": 9}), json!({"standby_cluster": null})] {
+        assert_eq!(with_followed_section(&cluster, other.clone()), other);
+    }
+    cluster.standby = None;
+    assert_eq!(with_followed_section(&cluster, cancel.clone()), cancel, "a demotion");
+}
