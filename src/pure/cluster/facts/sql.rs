@@ -257,6 +257,9 @@ pub struct Slot {
     /// True for a logical slot whose consumer can resume on the next leader (PostgreSQL 17+).
     #[serde(default)]
     pub failover: bool,
+    /// True if a logical slot sends a prepared transaction before its commit (PostgreSQL 14+).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub two_phase: bool,
 }
 
 impl Slot {

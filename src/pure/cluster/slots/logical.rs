@@ -40,7 +40,10 @@ pub fn step(own: Option<&Slot>, leaders: Option<&Slot>, replayed: Lsn) -> Option
         return None;
     }
     let are_known = own.has_known_database() && leaders.has_known_database();
-    if own.lost || own.plugin != leaders.plugin || are_known && own.database != leaders.database {
+    let is_other = own.plugin != leaders.plugin || are_known && own.database != leaders.database;
+    // A subscription enables two-phase decoding after the slot was created. A leader on Surus 0.10.0
+    // never reports it, so the opposite difference proves nothing.
+    if own.lost || is_other || leaders.two_phase && !own.two_phase {
         return Some(Step::Drop);
     }
     let to = leaders.confirmed_flush_lsn.min(replayed);

@@ -1,5 +1,5 @@
 //! Staggers the replica restarts that are needed to activate copied logical slots.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::{Millis, RaftId};
@@ -17,6 +17,8 @@ pub struct Restarts {
     waits_since: Option<Millis>,
     /// The slots for which this replica was restarted, with the time of the restart.
     restarted_for: BTreeMap<String, Millis>,
+    /// The slots that have waited while the primary's slot had two-phase decoding.
+    two_phase: BTreeSet<String>,
 }
 
 impl Restarts {
@@ -34,6 +36,12 @@ impl Restarts {
         self.waits_since = (!waiting_slots.is_empty()).then(|| self.waits_since.unwrap_or(now));
         self.restarted_for.retain(|_, at| now < *at + RESTART_AGAIN_MS);
         let Some(since) = self.waits_since else { return false };
+        // A subscription enables two-phase decoding soon after the first copy, which has not failed.
+        for name in waiting_slots.iter().filter(|name| has_two_phase(others, name)) {
+            if self.two_phase.insert((*name).to_owned()) {
+                self.restarted_for.remove(*name);
+            }
+        }
         let again = waiting_slots.iter().all(|name| self.restarted_for.contains_key(*name));
         let restarts = |facts: &&Facts| matches!(facts.phase, Phase::Restarting | Phase::Promoting);
         let waits_too = |facts: &&&Facts| !facts.nofailover() && lacks(facts, waiting_slots);
@@ -48,6 +56,11 @@ impl Restarts {
     }
 }
 
+fn has_two_phase(members: &[&Facts], name: &str) -> bool {
+    let primaries = members.iter().filter_map(|it| it.sql.as_ref()).filter(|sql| !sql.in_recovery);
+    primaries.flat_map(|sql| &sql.slots).any(|slot| slot.name == name && slot.two_phase)
+}
+
 /// Returns true if the member is a replica that lacks one of these slots.
 fn lacks(facts: &Facts, names: &[&str]) -> bool {
     let replica = facts.sql.as_ref().filter(|sql| sql.in_recovery);
@@ -60,7 +73,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::cluster::facts::sql::SqlFacts;
+    use crate::cluster::facts::sql::{Slot, SqlFacts};
 
     fn replica(raft_id: RaftId, tags: &serde_json::Value) -> Facts {
         let sql = Some(SqlFacts { in_recovery: true, ..SqlFacts::default() });
@@ -108,5 +121,20 @@ mod tests {
         assert!(!is_due(&["cdc"], false, 1_999 + RESTART_AGAIN_MS));
         assert!(is_due(&["cdc", "new"], false, 3_000), "another slot is waiting");
         assert!(is_due(&["cdc"], false, 3_000 + RESTART_AGAIN_MS));
+    }
+
+    #[test]
+    fn two_phase_decoding_permits_one_more_restart() {
+        let mut restarts = Restarts::default();
+        let mut restarts_at = |now, two_phase| {
+            let slot = Slot { name: "cdc".into(), two_phase, ..Slot::default() };
+            let sql = Some(SqlFacts { slots: vec![slot], ..SqlFacts::default() });
+            let primary = Facts { sql, ..Facts::default() };
+            let is_due = restarts.is_due(&["cdc"], 2, &[&primary], false, now);
+            restarts.record_restart(&["cdc"], now);
+            is_due
+        };
+        let rounds = [(0, false), (1_000, false), (2_000, true), (3_000, true)];
+        assert_eq!(rounds.map(|(now, it)| restarts_at(now, it)), [true, false, true, false]);
     }
 }

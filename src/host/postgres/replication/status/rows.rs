@@ -31,6 +31,8 @@ pub(super) struct SlotRow {
     synced: bool,
     #[serde(default)]
     failover: bool,
+    #[serde(default)]
+    two_phase: bool,
 }
 
 /// Sorts the slots, excluding those whose synchronization has only started (PostgreSQL 17 and
@@ -51,6 +53,7 @@ pub(super) fn slots(mut rows: Vec<SlotRow>, names: &Names) -> Vec<Slot> {
         xmin: transaction(row.xmin),
         synced: row.synced,
         failover: row.failover,
+        two_phase: row.two_phase,
     };
     rows.into_iter().map(convert).collect()
 }

@@ -184,3 +184,12 @@ fn ready_copy_survives_promotion() {
     known.lead(&["cdc"], &[]);
     assert!(!known.is_missing("cdc", &[]), "a slot that Surus dropped here is not");
 }
+
+/// Otherwise the next leader would send a prepared transaction again.
+#[test]
+fn copy_is_replaced_after_two_phase_decoding_is_enabled() {
+    let (plain, two_phase) = (slot(50, 1), Slot { two_phase: true, ..slot(50, 1) });
+    assert_eq!(step(Some(&plain), Some(&two_phase), Lsn(60)), Some(Step::Drop));
+    assert_eq!(step(Some(&two_phase), Some(&two_phase), Lsn(60)), None);
+    assert_eq!(step(Some(&two_phase), Some(&plain), Lsn(60)), None);
+}
