@@ -8,6 +8,7 @@ mod candidates;
 pub mod confirmation;
 mod former_leader;
 pub mod inherited;
+pub mod local_commits;
 mod quorum;
 pub mod removal;
 mod sites;
@@ -83,7 +84,7 @@ pub fn waits_for_absent_standbys(sql: &SqlFacts) -> bool {
 /// Returns true if an ordinary commit would wait, because too few of its standbys are connected.
 pub(crate) fn lacks_standbys(sql: &SqlFacts) -> bool {
     let connected = sql.replication.iter().filter(|row| row.sync_state != "async").count();
-    !["local", "off"].contains(&sql.synchronous_commit.as_str())
+    !local_commits::skips_standbys(&sql.synchronous_commit)
         && sync_standby_names::read(&sql.synchronous_standby_names)
             .is_some_and(|(needed, _)| connected < needed)
 }
@@ -146,10 +147,11 @@ pub fn next_step(
         return inputs.publish(&BTreeSet::new(), 0);
     }
     let counts_quorum = inputs.logged().is_some_and(|sync| sync.quorum > 0);
-    match dynamic.synchronous_mode {
+    let step = match dynamic.synchronous_mode {
         SynchronousMode::On if !counts_quorum => inputs.next_step_for_all(),
         _ => quorum::next_step(&inputs),
-    }
+    };
+    step.or_else(|| local_commits::next_step(&inputs))
 }
 
 impl SyncInputs<'_> {
@@ -213,13 +215,14 @@ impl SyncInputs<'_> {
     fn set_of(&self, names: &BTreeSet<String>, quorum: u32) -> Sync {
         let named = |name: &String| name == self.leader || names.contains(name);
         let copies = self.copies.iter().filter(|(name, _)| named(name));
-        Sync {
+        let set = Sync {
             leader: self.leader.to_string(),
             sync_standby: names.iter().cloned().collect(),
             quorum,
             copies: copies.map(|(name, copy)| (name.clone(), *copy)).collect(),
             ..Sync::default()
-        }
+        };
+        local_commits::recorded_in(self, set)
     }
 
     /// Returns true if the replicated set records this member's current copy ID, or none.

@@ -29,6 +29,9 @@ pub struct Environment {
     pub restore_free_bytes: Option<u64>,
     /// Whether a replication connection stays silent after a partition, for as long as it lasted.
     pub tcp_backoff: bool,
+    /// Whether `synchronous_commit` is `local`. Only scenario files set this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub local_commits: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_receiver: Option<SlowReceiver>,
     /// Only scenario files set this.
@@ -86,6 +89,7 @@ pub(super) fn generate(plan: &Plan) -> Environment {
         checkpoint_ms: if rng.in_thousand(300) { checkpoint_ms } else { 0 },
         archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),
         restore_free_bytes: rng.in_thousand(150).then_some(free),
+        local_commits: false,
         failing_replay: None,
         smart_shutdown: None,
         tcp_backoff: rng.in_thousand(250),

@@ -96,15 +96,18 @@ pub fn apply_sync_names(world: &mut World, at: usize, generation: u64) {
 /// Acknowledges every commit that no longer has to wait.
 pub fn release(world: &mut World, at: usize) {
     let host = &world.hosts[at];
-    let may_end = host.postgres.server.as_ref().is_some_and(may_release_commit);
+    let is_local = world.ctx.plan.environment.local_commits;
+    let may_end = is_local || host.postgres.server.as_ref().is_some_and(may_release_commit);
     if !may_end || !host.postgres.accepts_writes() {
         return;
     }
     let (own, theirs) = (host.postgres.flushed(), flushed_by_standbys(&world.hosts, host));
+    let theirs = theirs.filter(|_| !is_local);
     let flushed = theirs.map_or(own, |theirs| theirs.min(own));
     let epoch = host.guard.epoch();
     // Once the Raft log lists this leader's synchronous standbys, no commit may be lost.
-    let protected = epoch.is_some_and(|of| world.checks.synchronous_epochs.contains(&of));
+    let protected =
+        !is_local && epoch.is_some_and(|of| world.checks.synchronous_epochs.contains(&of));
     let (now, epoch) = (world.ctx.now, epoch.unwrap_or(0));
     // Just after a suspended host resumes, P2 depends on synchronous standbys. A leader that waits
     // for none, while another member holds the lease, acknowledges commits that are lost. So does

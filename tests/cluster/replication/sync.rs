@@ -256,3 +256,32 @@ fn former_leader_takes_over_when_new_leader_is_also_lost() {
     let wrote = cluster.nodes[first].sql("INSERT INTO acked VALUES (-1) RETURNING id");
     assert_eq!(wrote.as_deref(), Some("-1"));
 }
+
+/// The election needs this record, which only the primary's catalogs and files can provide.
+#[test]
+fn set_records_local_commits_of_a_role_or_the_server() {
+    let file = json!({"bootstrap": {"dcs": {"synchronous_mode": "quorum"}}});
+    let Some(cluster) = Cluster::start_all(Spec { nodes: 2, file, ..Spec::steady() }) else {
+        return;
+    };
+    let leader = cluster.leader();
+    let primary = &cluster.nodes[leader];
+    wait_until("a synchronous standby", 30, || {
+        in_role(&cluster, leader, "quorum_standby").len() == 1
+    });
+    let is_recorded = || {
+        let snapshot = http::get_json(&primary.rest(), "/snapshot").expect("a snapshot");
+        snapshot.to_string().contains("has_local_commits")
+    };
+    assert!(!is_recorded());
+    let mut session = Sql::connect(&cluster.address(leader).clone()).expect("a session");
+    let mut run = |statement: &str| session.value(statement).expect(statement);
+    run("CREATE ROLE loader");
+    run("ALTER ROLE loader SET synchronous_commit = 'OFF'");
+    wait_until("the record of the role's setting", 20, is_recorded);
+    run("ALTER ROLE loader SET synchronous_commit = remote_apply");
+    wait_until("the end of the record", 20, || !is_recorded());
+    run("ALTER SYSTEM SET synchronous_commit = local");
+    run("SELECT pg_reload_conf()");
+    wait_until("the record of the server's setting", 20, is_recorded);
+}

@@ -1,4 +1,5 @@
 //! The monitoring query, which returns all facts about a running server.
+mod local_commits;
 mod names;
 mod rows;
 
@@ -13,6 +14,7 @@ use crate::postgres::client::error::Refusal;
 use crate::postgres::client::kept::Kept;
 use crate::postgres::client::session::Session;
 use crate::postgres::client::{bytes, urgent};
+use local_commits::LocalCommits;
 use names::Names;
 use rows::{SlotRow, WalsenderRow};
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -126,6 +128,7 @@ pub(super) struct Polls(Mutex<Remembered>);
 #[derive(Default)]
 struct Remembered {
     names: Names,
+    local_commits: LocalCommits,
     /// The commits that waited for a standby in the last poll, and when each was first seen.
     waiting_since: BTreeMap<String, Instant>,
     waiting_commits: Option<u32>,
@@ -175,8 +178,10 @@ impl Polls {
         names.refresh(session, &databases, &roles).await;
         facts.slots = rows::slots(slots, &names);
         facts.replication = rows::walsenders(senders, &names);
+        let mut local_commits = self.remembered().local_commits;
+        local_commits.add_to(&mut facts, session).await;
         let mut remembered = self.remembered();
-        remembered.names = names;
+        (remembered.names, remembered.local_commits) = (names, local_commits);
         remembered.observe_commits(column(row, "waiting_commits").unwrap_or_default());
         Ok(facts)
     }

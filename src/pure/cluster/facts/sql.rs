@@ -84,6 +84,10 @@ pub struct SqlFacts {
     /// The effective setting, such as `on` or `remote_apply`. Empty if it is unknown.
     #[serde(default)]
     pub synchronous_commit: String,
+    /// True if the server, a database or a role makes the commits of a primary skip its synchronous
+    /// standbys. A session's own setting does not count.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_local_commits: bool,
     /// True if Surus set `synchronous_standby_names`, false if the operator did.
     #[serde(default)]
     pub names_are_ours: bool,

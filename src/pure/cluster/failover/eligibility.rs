@@ -262,8 +262,8 @@ fn check_same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligib
 }
 
 /// Enforces that, with `synchronous_mode` on, only a member of the set that holds every
-/// acknowledged commit may be the leader. Returns true for such a member: any WAL of the last
-/// leader that it lacks was never acknowledged to a client.
+/// acknowledged commit may be the leader. Returns true if any WAL of the last leader that the
+/// member lacks was never acknowledged to a client.
 fn check_synchronous(
     election: &Election,
     all: &[Candidate],
@@ -282,6 +282,7 @@ fn check_synchronous(
     if sync.leader != *name && !sync.sync_standby.contains(name) {
         return Err(Ineligible::NotSynchronous { sync_standby: sync.sync_standby.clone() });
     }
+    let has_all = !sync.has_local_commits || sync.leader == *name;
     let copy = candidate.fresh.map(|facts| facts.copy);
     let lag_bytes = reverted::lost_bytes(election, all, name, kept.1);
     match sync.copies.get(name) {
@@ -293,9 +294,9 @@ fn check_synchronous(
             Err(Ineligible::LostWal { timeline: kept.0, position: kept.1, lag_bytes })
         }
         _ if sync.quorum > 0 && sync.leader != *name => {
-            quorum::holds_everything(election, all, sync, (name, kept)).map(|()| true)
+            quorum::holds_everything(election, all, sync, (name, kept)).map(|()| has_all)
         }
-        _ => Ok(true),
+        _ => Ok(has_all),
     }
 }
 

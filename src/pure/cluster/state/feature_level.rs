@@ -2,18 +2,23 @@
 //! stops at an entry that it does not understand, so no command is proposed until every member
 //! supports it (CON-21, CON-22).
 use super::command::Command;
-use super::{ClusterState, Member};
+use super::{ClusterState, Member, Sync};
 use crate::cluster::membership::release::{self, OLDEST_PEER, Version};
 use crate::problem::{Problem, problem};
 
 /// The first release, which can read a state that has none of the parts in [`ClusterState::since`].
 const FIRST: Version = [0, 1, 0];
+/// The first version that can read a synchronous set with local commits.
+pub(crate) const LOCAL_COMMITS: Version = [0, 11, 0];
 
 impl Command {
     /// Returns the first version that can read this command, among those that may be members. A
     /// command that gets a new field needs that field's version while the field is set.
     fn since(&self) -> Version {
         match self {
+            Command::SetSync { sync: Some(sync), .. } if sync.records_local_commits() => {
+                LOCAL_COMMITS
+            }
             Command::AddHistory { .. }
             | Command::ClearFailover { .. }
             | Command::Cutover(_)
@@ -120,13 +125,14 @@ impl ClusterState {
             (self.cutover.is_some(), [0, 5, 0]),
             (self.cutover_history.is_some(), [0, 6, 0]),
             (self.lease_end.is_some(), [0, 7, 0]),
+            (self.sync.as_ref().is_some_and(Sync::records_local_commits), LOCAL_COMMITS),
         ];
         let versions = parts.into_iter().filter_map(|(is_set, since)| is_set.then_some(since));
         versions.max().unwrap_or(FIRST)
     }
 
     /// Checks that every member runs at least the version `since`.
-    fn check_member_versions(&self, since: Version) -> Result<(), Problem> {
+    pub(crate) fn check_member_versions(&self, since: Version) -> Result<(), Problem> {
         // A member that is refused, or cannot read the state, must be upgraded before it runs.
         if since <= OLDEST_PEER || since <= self.since() {
             return Ok(());

@@ -76,6 +76,10 @@ pub struct Sync {
     /// leader itself named this set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Box<Sync>>,
+    /// True if the standbys may lack commits that did not wait for them, because of
+    /// `synchronous_commit`. The limits of asynchronous replication then apply too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_local_commits: bool,
 }
 
 fn is_zero(index: &u64) -> bool {
@@ -93,6 +97,11 @@ impl Sync {
         let copies = copy.map(|copy| (leader.clone(), copy)).into_iter().collect();
         let before = (older < Sync::BEFORE_MAX).then(|| Box::new(self));
         Sync { leader, copies, timeline, before, ..Sync::default() }
+    }
+
+    /// Returns true if this set or one that may still apply has local commits.
+    pub(crate) fn records_local_commits(&self) -> bool {
+        self.has_local_commits || self.before.as_deref().is_some_and(Sync::records_local_commits)
     }
 }
 

@@ -178,7 +178,8 @@ fn has_all_commits(ctx: &Context, winner: &String) -> bool {
     let is_forced = ctx.cluster.active_request().is_some_and(|request| {
         request.leader.is_none() && request.candidate.as_ref() == Some(winner)
     });
-    let is_listed = ctx.cluster.sync.as_ref().is_some_and(|it| it.sync_standby.contains(winner));
+    let sync = ctx.cluster.sync.as_ref().filter(|it| !it.has_local_commits);
+    let is_listed = sync.is_some_and(|it| it.sync_standby.contains(winner));
     ctx.dynamic.synchronous_mode != SynchronousMode::Off && is_listed && !is_forced
 }
 

@@ -7,6 +7,7 @@ use crate::cluster::RaftId;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::eligibility::EffectivePosition;
 use crate::cluster::failover::lease_history::clean_stops;
+use crate::cluster::state::Sync;
 use crate::cluster::state::lease_end::LeaseEnd;
 use crate::config::SynchronousMode;
 use crate::consensus::context::Context;
@@ -57,7 +58,7 @@ fn planned_end(ctx: &Context, seen: &LeaderSeen, last: &LeaseEnd) -> Option<Effe
         // Without a record, a snapshot contains the position at the end of a lease but no cause.
         Cause::Unknown => Some((cluster.status.timeline, cluster.status.optime)),
         // The server may have been killed, and only a member with every confirmed commit is eligible.
-        _ if is_synchronous(ctx) => None,
+        _ if standbys_have_all_commits(ctx) => None,
         _ => last.last_position().filter(|_| last.is_planned()),
     };
     let current = seen.last_leader(cluster).current_timeline(cluster);
@@ -67,6 +68,11 @@ fn planned_end(ctx: &Context, seen: &LeaderSeen, last: &LeaseEnd) -> Option<Effe
 /// Returns true if only the last primary and its synchronous standbys can be elected.
 pub(super) fn is_synchronous(ctx: &Context) -> bool {
     ctx.dynamic.synchronous_mode != SynchronousMode::Off && ctx.cluster.sync.is_some()
+}
+
+/// Returns true if each standby that can be elected has every acknowledged commit.
+pub(super) fn standbys_have_all_commits(ctx: &Context) -> bool {
+    is_synchronous(ctx) && !ctx.cluster.sync.as_ref().is_some_and(Sync::records_local_commits)
 }
 
 /// Returns true if a record lies between `position` and `end`, the start of a shutdown checkpoint.

@@ -4,7 +4,7 @@
 //! the meantime would rewind it and discard its commits, although nothing has failed. A member
 //! whose daemon is not running is awaited only if the candidate has a [`Shortfall`].
 use super::leader_seen::LeaderSeen;
-use super::shortfall::{self, Shortfall, is_synchronous};
+use super::shortfall::{self, Shortfall, is_synchronous, standbys_have_all_commits};
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{EffectivePosition, Ineligible, may_lead};
 use crate::cluster::failover::lease_history::last_winner;
@@ -251,7 +251,7 @@ impl<'a> Best<'a> {
     /// Returns true unless the best candidate is the last primary or an eligible synchronous
     /// standby, which have every acknowledged commit.
     fn may_lack_commits(&self) -> bool {
-        !self.is_last_primary && !is_synchronous(self.ctx)
+        !self.is_last_primary && !standbys_have_all_commits(self.ctx)
     }
 
     /// Returns true if all daemons restarted, so that no member knows the last primary's position.

@@ -115,5 +115,6 @@ fn sync_after(before: Option<Box<Sync>>, b: &mut Bytes) -> Sync {
         timeline: small(b),
         ended_at: b.number(),
         before,
+        has_local_commits: false,
     }
 }

@@ -1,4 +1,4 @@
-//! Looks up the names of databases and roles, which are the only facts that need a catalog.
+//! Looks up the names of databases and roles in the catalogs.
 use std::collections::BTreeMap;
 
 use crate::postgres::client::bytes;

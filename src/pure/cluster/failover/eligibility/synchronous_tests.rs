@@ -51,6 +51,11 @@ fn synchronous_standby_may_lack_unacknowledged_wal() {
         c.leader_runs = true;
     };
     assert!(matches!(ineligible_reason(leader_runs), Ineligible::Lags { .. }));
+    let with_local_commits = |c: &mut Case| {
+        behind(c);
+        c.cluster.sync.iter_mut().for_each(|sync| sync.has_local_commits = true);
+    };
+    assert!(matches!(ineligible_reason(with_local_commits), Ineligible::Lags { .. }));
     let without_a_set = |c: &mut Case| {
         behind(c);
         c.cluster.sync = None;
