@@ -7,6 +7,7 @@ pub mod directories;
 mod host_check;
 mod kernel;
 pub mod local_member;
+mod missing_wal;
 mod overrides;
 pub mod permissions;
 mod preflight;
@@ -39,6 +40,7 @@ pub use compatibility::check_compatibility;
 pub use host_check::{check_host, check_ports, raft_pki, raft_pki_at_start};
 pub use host_check::{check_overrides, check_prerequisites, check_settings};
 pub(crate) use host_check::{check_restart, check_start};
+pub use missing_wal::missing_wal;
 pub use preflight::check_bootstrap;
 
 /// The environment variable that holds the complete configuration if there is no file.

@@ -19,6 +19,7 @@ use serde_json::{Value, json};
 use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table::line;
 use crate::ctl::{self, client, prompt};
+use surus_host::config::missing_wal;
 use surus_host::os::clock;
 use surus_host::state_files;
 use surus_host::storage::journal::Journal;
@@ -65,11 +66,13 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
     if args.plan {
         let (identity, recovery) = preview(&config.raft.data_dir)?;
         line(&describe(&config.name, identity.raft_id, &recovery));
+        warn_of_missing_wal(&config, &identity);
         running_daemon_note(&config).into_iter().for_each(line);
         return Ok(compare_with_survivors(&config, &recovery, &args.give_up)?);
     }
     let prepared = prepare(&config.raft.data_dir)?;
     line(&prepared.text(&config.name));
+    warn_of_missing_wal(&config, &prepared.identity);
     compare_with_survivors(&config, &prepared.recovery, &args.give_up)?;
     if !args.yes {
         prompt::confirm("Are the lost nodes shut down, and will they stay down? Continue?")?;
@@ -84,6 +87,12 @@ fn perform(args: &RecoverArgs) -> ctl::Outcome {
          every other node before you start its daemon."
     ));
     Ok(())
+}
+
+fn warn_of_missing_wal(config: &Config, identity: &Identity) {
+    if let Some(text) = missing_wal(config, identity.cluster_id.as_deref()) {
+        line(&format!("WARNING: {text}"));
+    }
 }
 
 /// Prints the state of the other reachable members. Fails if one may be more up to date.

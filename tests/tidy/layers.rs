@@ -97,6 +97,7 @@ const HOST: Rows = &[
     ("guard", "postgres/process/backends"),
     ("peer", "storage daemon/panics rest/server/connection_limit"),
     ("config", "postgres guard peer"),
+    ("config/missing_wal", "postgres storage/saved_bounds"),
     ("rest_client", "storage config rest/server/unix_socket"),
     ("rest", "rest_client daemon/panics"),
     ("rest/handle", "storage/journal"),
@@ -168,7 +169,8 @@ const COMMANDS: Rows = &[
     (
         "tools",
         "pure ctl host/config/check_ports host/config/examine host/config/whole \
-         host/config/local_member/member_of host/os/account host/os/clock host/os/fs \
+         host/config/local_member/member_of host/config/missing_wal host/os/account \
+         host/os/clock host/os/fs \
          host/os/private_file host/os/rng host/peer/OwnKeys host/rest_client/plain_agent \
          host/state_files \
          host/storage/decommission host/storage/journal host/storage/load host/storage/raft_log",

@@ -75,6 +75,21 @@ impl SavedPosition {
             && self.epoch <= cluster.epoch
             && self.timeline >= current
     }
+
+    /// Describes the WAL that a member lacks if its own WAL ends at `own`. Returns `None` if it
+    /// has reached this position.
+    pub fn describe_loss(&self, own: Result<(u32, Lsn), Problem>) -> Option<String> {
+        let SavedPosition { primary, timeline, lsn, .. } = self;
+        let loss = match own {
+            Ok(end) if end >= self.end() => return None,
+            Ok((on, at)) if on == *timeline => {
+                format!("this node lacks at least {} bytes of WAL", lsn.since(at))
+            }
+            Ok((on, at)) => format!("this node's WAL ends at {at} on the older timeline {on}"),
+            Err(why) => format!("could not determine the end of this node's WAL: {why}"),
+        };
+        Some(format!("{loss}; the primary {primary} had reached {lsn} on timeline {timeline}"))
+    }
 }
 
 /// The position of the token with which this site has taken over from another site.

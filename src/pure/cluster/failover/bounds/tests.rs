@@ -220,3 +220,25 @@ fn damaged_or_newer_file_is_rejected() {
         assert!(SavedBounds::parse(invalid).is_err(), "{invalid}");
     }
 }
+
+#[test]
+fn loss_is_described_unless_the_member_has_reached_the_saved_position() {
+    let saved = SavedPosition {
+        system_identifier: "7".into(),
+        epoch: 1,
+        primary: "a".into(),
+        copy: 0,
+        timeline: 2,
+        lsn: Lsn(900),
+    };
+    assert_eq!(saved.describe_loss(Ok((2, Lsn(900)))), None);
+    assert_eq!(saved.describe_loss(Ok((3, Lsn(500)))), None);
+    for (own, expected) in [
+        (Ok((2, Lsn(500))), "lacks at least 400 bytes"),
+        (Ok((1, Lsn(950))), "older timeline 1"),
+        (Err("no disk".into()), "no disk"),
+    ] {
+        let text = saved.describe_loss(own).expect(expected);
+        assert!(text.contains(expected) && text.contains("a had reached 0/384"), "{text}");
+    }
+}
