@@ -125,6 +125,7 @@ const POSTGRES: Rows = &[
     ("conf/files", "process/written_files"),
     ("datadir", "client conf process"),
     ("recovery", "client conf process"),
+    ("recovery/unlogged", "datadir/remove"),
     ("wal", "client process datadir recovery"),
     ("provision", "client conf process datadir recovery local_files"),
     ("replication", "client process provision"),
@@ -132,7 +133,7 @@ const POSTGRES: Rows = &[
     ("delta", "client datadir"),
     ("restore", "datadir local_files process provision"),
     ("local_files", "datadir/remove"),
-    ("upgrade", "client datadir local_files process provision"),
+    ("upgrade", "client datadir local_files process provision recovery/unlogged"),
 ];
 
 const NODE: Rows = &[

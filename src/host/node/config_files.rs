@@ -16,7 +16,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::conf::validate::{Scope, Subject};
-use crate::postgres::upgrade::unlogged;
+use crate::postgres::recovery::unlogged;
 use overrides::{log_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use sources::RoleSettings;
@@ -171,7 +171,8 @@ async fn files_in_role(
     used.extend(configured);
     log_overrides(context, server, &settings, used).await;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
-    unlogged::restore_at_promotion(server, &control, &mut recovery)?;
+    let follows = standby.is_some_and(Option::is_some);
+    unlogged::restore_at_promotion(server, (&control, follows), &mut recovery)?;
     let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
     let last: String = additions.last.iter().map(conf_settings).collect();
     let text = conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery) + &last;

@@ -22,6 +22,7 @@ use crate::os::procfs::{blocking, is_pg_ctl_stopping};
 use crate::postgres::Server;
 use crate::postgres::postmaster::start::Ready;
 use crate::postgres::recovery::progress::MEASURE_INTERVAL;
+use crate::postgres::recovery::unlogged;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::node::standby::recovery::start_gives_way;
 use surus_pure::operation::{Report, StartAs, StopMode};
@@ -226,6 +227,9 @@ async fn prepare_former_primary(
     server: &Server,
     has_upstream: bool,
 ) -> Result<(), Problem> {
+    if !has_upstream && let Err(problem) = unlogged::keep_after_clean_shutdown(server).await {
+        tracing::warn!("could not keep the unlogged tables: {problem}");
+    }
     if server.files().exists(&server.data_dir.join("standby.signal"))? {
         return Ok(());
     }

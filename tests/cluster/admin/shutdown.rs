@@ -209,3 +209,29 @@ fn smart_shutdown_is_taken_over_unless_paused() {
     assert_eq!(cluster.ctl(leader, &["resume"]).0, 0);
     cluster.wait_settled(60);
 }
+
+#[test]
+fn clean_restart_keeps_unlogged_rows_unless_another_member_has_led() {
+    let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let (first, count) = (cluster.leader(), "SELECT count(*) FROM cache");
+    let second = 1 - first;
+    let create = "CREATE UNLOGGED TABLE cache AS SELECT generate_series(1, 1000); SELECT 1";
+    assert!(cluster.nodes[first].sql(create).is_some());
+    for k in [second, first] {
+        assert_eq!(cluster.nodes[k].stop(60), Some(0));
+    }
+    cluster.start(first);
+    assert_eq!(cluster.wait_writable(60), first);
+    assert_eq!(cluster.nodes[first].sql(count).as_deref(), Some("1000"));
+
+    cluster.start(second);
+    cluster.wait_settled(60);
+    for (old, new) in [(first, second), (second, first)] {
+        wait_until("two voters", 20, || voters(&cluster, old) == 2);
+        assert_eq!(cluster.nodes[old].stop(60), Some(0));
+        assert_eq!(cluster.wait_writable(60), new);
+        assert_eq!(cluster.nodes[new].sql(count).as_deref(), Some("0"));
+        cluster.start(old);
+        cluster.wait_settled(60);
+    }
+}

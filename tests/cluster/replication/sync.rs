@@ -274,8 +274,10 @@ fn set_records_local_commits_of_a_role_or_the_server() {
         snapshot.to_string().contains("has_local_commits")
     };
     assert!(!is_recorded());
-    let mut session = Sql::connect(&cluster.address(leader).clone()).expect("a session");
-    let mut run = |statement: &str| session.value(statement).expect(statement);
+    let address = cluster.address(leader);
+    let session = Sql::connect(&address.host, address.postgresql, Duration::from_secs(10))
+        .expect("a session");
+    let run = |statement: &str| session.value(statement).expect(statement);
     run("CREATE ROLE loader");
     run("ALTER ROLE loader SET synchronous_commit = 'OFF'");
     wait_until("the record of the role's setting", 20, is_recorded);

@@ -5,4 +5,5 @@ pub(crate) mod progress;
 pub mod promote;
 pub(crate) mod restore_command;
 pub mod timelines;
+pub(crate) mod unlogged;
 pub(crate) mod walreceiver;

@@ -9,13 +9,14 @@ use tokio::sync::Mutex;
 
 use super::isolated::{column, session};
 use super::subscriptions::COPYING_QUERY;
-use super::{NewCluster, debian, settings, unlogged};
+use super::{NewCluster, debian, settings};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::client::catalog::databases;
 use crate::postgres::datadir::external_dirs::external_dirs;
 use crate::postgres::datadir::move_aside::can_rename;
 use crate::postgres::provision::initdb::script_dsn;
+use crate::postgres::recovery::unlogged;
 
 /// The suffix of the scratch data directory.
 const SCRATCH: &str = "upgrade-check";

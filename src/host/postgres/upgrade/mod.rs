@@ -18,7 +18,6 @@ mod progress;
 pub(crate) mod replica;
 mod settings;
 mod subscriptions;
-pub(crate) mod unlogged;
 
 use std::path::PathBuf;
 
@@ -142,7 +141,6 @@ impl NewCluster {
     async fn complete_files(&self) -> Result<(), Problem> {
         let (old, new) = (self.old.clone(), self.new.clone());
         let complete = move || {
-            unlogged::keep(&new)?;
             new.exclude_wal_from_archive()?;
             local_files::copy(&old, &new)
         };

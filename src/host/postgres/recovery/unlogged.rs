@@ -1,15 +1,20 @@
-//! Keeps the contents of unlogged tables and sequences until the upgraded data is promoted.
+//! Keeps the contents of unlogged tables and sequences from a primary's clean shutdown until its
+//! next promotion.
 //!
 //! The data first starts as a standby, and recovery resets every unlogged relation. Each such file
 //! therefore gets a second hard link. A `recovery_end_command` links the files back, which happens
 //! after the reset and before any session can read them. If the command fails, PostgreSQL exits,
 //! and its next recovery resets all of them: a table is never paired with an empty index.
+//!
+//! The files match only the catalogs of the shutdown checkpoint. The command therefore discards them
+//! if the server has replayed later WAL, which may come from the archive until the last moment.
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::settings::Parameters;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 use crate::postgres::Server;
@@ -17,12 +22,25 @@ use crate::postgres::datadir::remove::remove;
 
 /// The directory of the links in a database's directory. Backups skip names with this prefix.
 const LINKS: &str = "pgsql_tmp.unlogged";
-/// The file in the data directory that exists while the links are complete and unused.
+/// The file in the data directory that exists while the links are complete and unused. It contains
+/// the LSN of the shutdown checkpoint. Before 0.11.0, it was empty.
 const MARKER: &str = "surus_unlogged";
 const END_COMMAND: &str = "recovery_end_command";
+/// More than a checkpoint record and a page header, but less than a transaction that changes a catalog.
+const CHECKPOINT_BYTES_MAX: u64 = 256;
 
-/// Links the files of the unlogged relations of a cleanly stopped cluster. This call blocks.
-pub(super) fn keep(server: &Server) -> Result<(), Problem> {
+/// Links the files of the unlogged relations, if this stopped server was shut down as a primary.
+pub(crate) async fn keep_after_clean_shutdown(server: &Server) -> Result<(), Problem> {
+    let control = server.control_summary().await?;
+    if control.state != "shut down" {
+        return Ok(());
+    }
+    let stopped = server.clone();
+    server.held.changing(move || keep(&stopped, control.checkpoint)).await?
+}
+
+fn keep(server: &Server, checkpoint: Lsn) -> Result<(), Problem> {
+    discard(server)?;
     let (files, mut has_any) = (server.files(), false);
     for database in databases(server)? {
         let all = files.entries(&database)?;
@@ -39,48 +57,66 @@ pub(super) fn keep(server: &Server) -> Result<(), Problem> {
         files.sync_dir(&database)?;
         has_any = true;
     }
-    if has_any { files.write(&server.data_dir.join(MARKER), "") } else { Ok(()) }
+    if has_any {
+        files.write(&server.data_dir.join(MARKER), &checkpoint.to_string())
+    } else {
+        Ok(())
+    }
+}
+
+/// Deletes the marker before the links, so that an incomplete set of files is never restored.
+fn discard(server: &Server) -> Result<(), Problem> {
+    let files = server.files();
+    files.remove_durably(&server.data_dir.join(MARKER))?;
+    databases(server)?.iter().try_for_each(|dir| remove(files, &dir.join(LINKS)))
 }
 
 /// Adds the command to a standby's `recovery` settings, if the links are waiting for it. Deletes
-/// links that a promotion has not used, because they are outdated. This call blocks.
+/// them if the server `follows` another one, or has accepted writes without them. This call blocks.
 pub(crate) fn restore_at_promotion(
     server: &Server,
-    control: &Control,
+    (control, follows): (&Control, bool),
     recovery: &mut Parameters,
 ) -> Result<(), Problem> {
-    let (files, marker) = (server.files(), server.data_dir.join(MARKER));
-    if !files.exists(&marker)? {
+    let Some(checkpoint) = server.files().read(&server.data_dir.join(MARKER))? else {
         return Ok(());
-    }
-    if control.state == "in production" {
-        tracing::warn!(
-            "the unlogged tables are empty, because the first promotion was interrupted"
-        );
-        databases(server)?.iter().try_for_each(|dir| remove(files, &dir.join(LINKS)))?;
-        return files.remove_durably(&marker);
+    };
+    if follows || control.state == "in production" {
+        tracing::info!("discarding the unlogged tables of the last clean shutdown");
+        return discard(server);
     }
     if !recovery.is_empty() {
         let command = recovery.entry(END_COMMAND.into()).or_default();
-        *command = format!("{} {command}", shell_command());
+        *command = format!("{} {command}", shell_command(&checkpoint));
     }
     Ok(())
 }
 
 /// Returns the command, which can be repeated until it has deleted the marker. PostgreSQL ignores
 /// an exit status below 126.
-fn shell_command() -> String {
+fn shell_command(checkpoint: &str) -> String {
     let dirs = format!("base/*/{LINKS} pg_tblspc/*/*/*/{LINKS}");
+    let is_current =
+        checkpoint.parse().map_or(checkpoint.is_empty().to_string(), test_of_switch_point);
     format!(
-        "if test -e {MARKER}; then for dir in {dirs}; do \
-         test ! -d $dir || (cd $dir && ln -f * .. && sync ..) || exit 126; done; \
+        "if test -e {MARKER}; then if {is_current}; then for dir in {dirs}; do \
+         test ! -d $dir || (cd $dir && ln -f * .. && sync ..) || exit 126; done; fi; \
          rm {MARKER} && sync . || exit 126; for dir in {dirs}; do \
          test ! -d $dir || (rm -rf $dir && sync $(dirname $dir)); done; fi;"
     )
 }
 
+/// Returns a command that succeeds if the new timeline begins directly after `checkpoint`.
+fn test_of_switch_point(Lsn(checkpoint): Lsn) -> String {
+    format!(
+        "tail -n 1 $(ls pg_wal/*.history | tail -n 1) | cut -f 2 | (IFS=/ read high low && \
+         bytes=$(((0x$high << 32) + 0x$low - {checkpoint})) && \
+         test $bytes -gt 0 && test $bytes -le {CHECKPOINT_BYTES_MAX})"
+    )
+}
+
 /// Returns the cluster's directory of each database in each tablespace.
-pub(super) fn databases(server: &Server) -> Result<Vec<PathBuf>, Problem> {
+pub(crate) fn databases(server: &Server) -> Result<Vec<PathBuf>, Problem> {
     let (files, dir) = (server.files(), &server.data_dir);
     let major = files.read(&dir.join("PG_VERSION"))?.unwrap_or_default();
     let prefix = format!("PG_{}_", major.trim());
@@ -118,8 +154,8 @@ mod tests {
     const UNLOGGED: [&str; 4] =
         ["base/5/16400", "base/5/16400.1", "base/5/16400_vm", "pg_tblspc/7/PG_18_1/5/16500"];
 
-    /// Returns a server on which recovery has reset the unlogged relations.
-    fn recovered(dir: &Path) -> Server {
+    /// Returns a server on which recovery has reset the unlogged relations, and has ended at `end`.
+    fn recovered(dir: &Path, end: &str) -> Server {
         let server = Server::example(dir);
         let others = ["base/5/16400_init", "base/5/164000", "pg_tblspc/7/PG_18_1/5/16500_init"];
         for name in UNLOGGED.into_iter().chain(others) {
@@ -128,7 +164,12 @@ mod tests {
             fs::write(path, "rows").expect("written");
         }
         fs::write(server.data_dir.join("PG_VERSION"), "18\n").expect("written");
-        keep(&server).expect("the files are linked");
+        for checkpoint in [Lsn(40), Lsn(0x1_0300_0028)] {
+            keep(&server, checkpoint).expect("the files are linked");
+        }
+        let history = format!("1\t0/A0\tno target\n\n2\t{end}\tno target\n");
+        fs::create_dir_all(server.data_dir.join("pg_wal")).expect("mkdir");
+        fs::write(server.data_dir.join("pg_wal/00000003.history"), history).expect("written");
         UNLOGGED.iter().for_each(|it| fs::remove_file(server.data_dir.join(it)).expect("removed"));
         fs::write(server.data_dir.join(UNLOGGED[0]), "").expect("written");
         server
@@ -137,14 +178,15 @@ mod tests {
     fn end_command(server: &Server, state: &str) -> String {
         let control = Control { state: state.into(), ..Control::default() };
         let mut recovery = Parameters::from([(END_COMMAND.to_owned(), "touch own".to_owned())]);
-        restore_at_promotion(server, &control, &mut recovery).expect("the directory is readable");
+        restore_at_promotion(server, (&control, false), &mut recovery)
+            .expect("the directory is readable");
         recovery[END_COMMAND].clone()
     }
 
     #[test]
     fn end_command_restores_files_once_and_runs_operators_command() {
         let dir = tempfile::tempdir().expect("a directory");
-        let server = recovered(dir.path());
+        let server = recovered(dir.path(), "1/30000A0");
         let links = server.data_dir.join("base/5").join(LINKS);
         assert_eq!(fs::read_dir(&links).expect("the links exist").count(), 3);
         let command = end_command(&server, "in archive recovery");
@@ -176,9 +218,24 @@ mod tests {
     #[test]
     fn links_are_not_used_after_server_has_accepted_writes() {
         let dir = tempfile::tempdir().expect("a directory");
-        let server = recovered(dir.path());
+        let server = recovered(dir.path(), "1/30000A0");
         assert_eq!(end_command(&server, "in production"), "touch own");
         assert_eq!(end_command(&server, "in archive recovery"), "touch own");
         assert!(!server.data_dir.join("base/5").join(LINKS).exists());
+    }
+
+    /// Another primary may have emptied a table, or have created an index on it.
+    #[test]
+    fn links_are_not_used_after_other_wal() {
+        for end in ["1/3001000", "0/30000A0"] {
+            let dir = tempfile::tempdir().expect("a directory");
+            let server = recovered(dir.path(), end);
+            let command = end_command(&server, "in archive recovery");
+            let mut shell = Command::new("sh");
+            let status = shell.args(["-c", &command]).current_dir(&server.data_dir).status();
+            assert!(status.expect("sh runs").success());
+            assert_eq!(fs::read_to_string(server.data_dir.join(UNLOGGED[0])).expect("a file"), "");
+            assert!(!server.data_dir.join("base/5").join(LINKS).exists());
+        }
     }
 }
