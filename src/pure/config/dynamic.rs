@@ -108,7 +108,7 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         loop_wait_ms: seconds("loop_wait"),
         retry_timeout_ms: seconds("retry_timeout"),
         maximum_lag_on_failover: unsigned(top, "maximum_lag_on_failover", Some("B"), 1_048_576),
-        check_timeline: top.flag("check_timeline").unwrap_or(false),
+        check_timeline: top.flag("check_timeline").unwrap_or(true),
         max_timelines_history: max_timelines_history(top, findings),
         primary_start_timeout_ms: seconds("primary_start_timeout"),
         primary_stop_timeout_ms: seconds("primary_stop_timeout"),

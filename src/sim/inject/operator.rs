@@ -233,14 +233,14 @@ pub fn check(world: &mut World) {
     }
 }
 
-/// Removes `check_timeline` if no member is eligible because the only copy of the newest timeline
+/// Disables `check_timeline` if no member is eligible because the only copy of the newest timeline
 /// is lost or about to be rebuilt.
 fn give_up_timeline(world: &mut World) {
     let leads = world.holder().is_some() || world.leader().is_some();
     let is_asked_for = newest(&world.hosts).is_some_and(|core| core.dynamic().check_timeline);
     let (Some(arbiter), true, false) = (world.arbiter(), is_asked_for, leads) else { return };
-    world.ctx.log(arbiter, "the operator removes check_timeline");
-    propose(world, arbiter, Command::PatchConfig { patch: json!({"check_timeline": null}) });
+    world.ctx.log(arbiter, "the operator disables check_timeline");
+    propose(world, arbiter, Command::PatchConfig { patch: json!({"check_timeline": false}) });
 }
 
 /// Fails over to the most advanced member and gives up the remaining commits, if no member is

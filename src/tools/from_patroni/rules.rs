@@ -82,6 +82,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.extend(member_states(patroni));
     findings.extend(scheduled_actions(patroni));
     findings.extend(timings(&patroni.config));
+    findings.extend(timeline_check(&patroni.config));
     findings.push(Note(String::from(
         "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
     )));
@@ -251,6 +252,12 @@ fn timings(live: &Value) -> Option<Finding> {
              it with `patronictl edit-config` to keep it"
         )),
     })
+}
+
+fn timeline_check(live: &Value) -> Option<Finding> {
+    let text = "check_timeline is not set, so it changes from Patroni's default of false to true; a \
+                member that has missed a timeline is then not promoted automatically";
+    live["check_timeline"].is_null().then(|| Note(text.into()))
 }
 
 fn steps(patroni: &Patroni) -> Vec<Finding> {

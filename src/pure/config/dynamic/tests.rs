@@ -94,11 +94,11 @@ fn each_key_sets_only_its_matching_field() {
         member_slots_ttl dead_voter_timeout";
     let numbers = "ttl maximum_lag_on_failover maximum_lag_on_syncnode max_timelines_history \
         synchronous_node_count voters_max";
-    let flags = "check_timeline synchronous_mode synchronous_mode_strict failsafe_mode pause \
-        join_requires_token";
+    let flags = "synchronous_mode synchronous_mode_strict failsafe_mode pause join_requires_token";
     let before = read(json!({}));
     let day = ("rekey_after", json!("1d"));
-    for (keys, value) in [(times, json!(1)), day, (numbers, json!(7)), (flags, json!(true))] {
+    let off = ("check_timeline", json!(false));
+    for (keys, value) in [(times, json!(1)), day, (numbers, json!(7)), (flags, json!(true)), off] {
         for key in keys.split_whitespace() {
             let after = read(json!({ key: value }));
             let fields = before.as_object().expect("a map").iter();

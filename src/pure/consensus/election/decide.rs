@@ -311,7 +311,8 @@ mod tests {
     #[test]
     fn wal_that_last_leader_lacked_gives_no_advantage() {
         let epoch = 4;
-        let example = Example::of(ClusterState { epoch, ..two_members() });
+        let mut example = Example::of(ClusterState { epoch, ..two_members() });
+        example.dynamic.check_timeline = false;
         let left = Some(Switch { timeline: 1, at: Lsn(500) });
         let last_leader = LastLeader { epoch, on: 2, at: Lsn(600), left };
         let mut seen = LeaderSeen::default();

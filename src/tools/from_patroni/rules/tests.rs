@@ -64,7 +64,13 @@ fn adds(expected: &[&str], change: impl FnOnce(&mut Case)) {
 #[test]
 fn ready_node_gets_only_notes() {
     let lines = report(|_| ());
-    let expected = ["ttl stays 30 s", "read the DCS", "is not paused", "start Surus on pg2 first"];
+    let expected = [
+        "ttl stays 30 s",
+        "check_timeline is not set",
+        "read the DCS",
+        "is not paused",
+        "start Surus on pg2 first",
+    ];
     assert_eq!(lines.len(), expected.len(), "{lines:#?}");
     for (line, text) in lines.iter().zip(expected) {
         assert!(line.starts_with("note: ") && line.contains(text), "{line}");

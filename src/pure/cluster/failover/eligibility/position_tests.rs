@@ -135,7 +135,7 @@ fn lag_limit_applies_unless_named_or_streaming() {
 fn check_timeline_rejects_older_timeline() {
     let old = |c: &mut Case| {
         c.sql().timeline = 2;
-        c.dynamic.check_timeline = true;
+        c.dynamic.check_timeline = Dynamic::default().check_timeline;
     };
     let (timeline, position, lag_bytes) = (2, Lsn(5_000_000), 0);
     let reason = Ineligible::OlderTimeline { timeline, position, lag_bytes };

@@ -130,6 +130,7 @@ fn second_primary_with_timeline_collision_is_ineligible() {
     });
     let mut apart = healthy();
     wrote(&mut apart, 4_995_000);
+    apart.dynamic.check_timeline = false;
     assert_eq!(
         apart.evaluate(),
         Ok((2, Lsn(4_990_000))),

@@ -300,7 +300,7 @@ fn scheduled_request_does_not_waive_lag_limit() {
 fn wal_beyond_switch_point_is_not_counted() {
     let mut cluster = ClusterState::default();
     cluster.timelines.record(3, &[Switch { timeline: 2, at: Lsn(500_000) }]);
-    let dynamic = Dynamic::from_value(None);
+    let dynamic = Dynamic { check_timeline: false, ..Dynamic::default() };
     let (old, member) = (facts(2, 1_900_000), Member::default());
     let candidate = Candidate { id: 1, member: &member, fresh: Some(&old) };
     let (winner, verdicts) = rank(&election(&cluster, &dynamic), &[candidate], None);
