@@ -59,7 +59,7 @@ class SurusController(AbstractDcsController):
     def _raft(self, name, own, addresses):
         return {'data_dir': os.path.join(self._work_directory, name), 'self_addr': own,
                 'partner_addrs': [address for address in addresses if address != own],
-                'password': PASSWORD, 'voters_max': 3}
+                'password': PASSWORD, 'voters_max': 3, 'require_all_partners': False}
 
     def raft(self, scope, port):
         """The section `raft` of the node at this port; two of one name are two nodes."""

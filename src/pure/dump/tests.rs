@@ -32,7 +32,7 @@ fn configuration_has_top_level_keys_of_schema_and_no_password() {
     let shown = super::configuration(&config.expect("the file is valid"));
     let expected = json!({"restore_method": "a", "restore_args": "b", "restore_check": "c",
         "on_cutover": "d password=<secret>", "cutover_task_timeout_s": 9,
-        "requires_all_partners": false, "has_dynamic_address": true});
+        "requires_all_partners": true, "has_dynamic_address": true});
     for (key, value) in expected.as_object().expect("an object") {
         assert_eq!(&shown[key], value, "{key}");
     }

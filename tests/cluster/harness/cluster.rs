@@ -182,6 +182,8 @@ impl Cluster {
                 "partner_addrs": partners,
                 "data_dir": node.state(),
                 "password": "raft-geheim",
+                // Many tests start the last node later.
+                "require_all_partners": false,
             },
             "bootstrap": {
                 "dcs": {

@@ -201,7 +201,7 @@ fn second_cluster_is_prevented_by_required_partners_or_else_reported() {
     for k in emptied.iter().copied() {
         fs::remove_dir_all(cluster.nodes[k].state()).expect("the state directory exists");
         cluster.nodes[k].wipe_data();
-        cluster.edit(k, &json!({"raft": {"require_all_partners": true}}));
+        cluster.edit(k, &json!({"raft": {"require_all_partners": null}}));
         cluster.start(k);
     }
     wait_until("the message", 60, || {

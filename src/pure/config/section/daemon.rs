@@ -161,7 +161,7 @@ pub(crate) fn raft(section: &Section) -> Raft {
             .unwrap_or_else(|| self_addr.clone()),
         partner_addrs: partners(section, &self_addr),
         self_addr,
-        requires_all_partners: section.flag("require_all_partners").unwrap_or(false),
+        requires_all_partners: section.flag("require_all_partners").unwrap_or(true),
         has_dynamic_address: section.flag("dynamic_address").unwrap_or(false),
         password: section.secret("password"),
         password_previous: section.secret("password_previous"),

@@ -42,6 +42,8 @@ pub enum Traces {
     /// No node has data that Surus has managed.
     #[default]
     None,
+    /// As with `None`, but a server is running. The new cluster adopts it and so is not empty.
+    Adoptable,
     /// The contents of the named node's data directory are not known yet.
     Unknown(String),
     /// Surus has managed the named node's data, so a cluster existed before.

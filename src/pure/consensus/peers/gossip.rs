@@ -174,8 +174,15 @@ impl Gossip {
             // A witness has no data.
             facts(id).is_none_or(|f| f.has_postgres && f.data == DataDirectory::Unknown)
         };
-        let silent = all.iter().find(|(id, _)| unknown(*id));
-        silent.map_or(Traces::None, |(_, name)| Traces::Unknown(name.to_string()))
+        if let Some((_, name)) = all.iter().find(|(id, _)| unknown(*id)) {
+            return Traces::Unknown(name.to_string());
+        }
+        let runs =
+            |f: &Facts| f.postmaster_alive && matches!(f.data, DataDirectory::Present { .. });
+        match all.iter().filter_map(|(id, _)| facts(*id)).any(runs) {
+            true => Traces::Adoptable,
+            false => Traces::None,
+        }
     }
 
     pub fn send(&self, ctx: &Context, out: &mut Outbox, to: RaftId, message: PeerMessage) {

@@ -30,7 +30,7 @@ impl Founding {
     /// Describes the partners that must respond before this node votes. Nodes that have lost all
     /// their files have no other evidence that an unreachable partner has the cluster's data.
     pub(super) fn absent_required_partners(&self) -> Option<String> {
-        (self.requires_all && !self.all_visible()).then(|| {
+        (self.requires_all && self.traces != Traces::Adoptable && !self.all_visible()).then(|| {
             format!(
                 "all partners to respond (raft.require_all_partners), because one may have the \
                  data of an earlier cluster: {}",

@@ -414,6 +414,16 @@ fn required_partner_prevents_founding_until_it_responds() {
     assert_ne!(voter.received(0, "a:1", request()), []);
 }
 
+/// The server has no failover until the cluster has adopted it.
+#[test]
+fn majority_suffices_to_adopt_a_running_server() {
+    let mut founder = node(0, "a:1", PARTNERS);
+    founder.requires_all = true;
+    founder.on_handshake(greeting(1, "b:1"));
+    assert_eq!(founder.advance(GRACE_MS, Traces::None), []);
+    assert_ne!(founder.advance(GRACE_MS, Traces::Adoptable), []);
+}
+
 /// A replacement for one lost node must not wait for another lost node.
 #[test]
 fn required_partner_does_not_prevent_joining() {
