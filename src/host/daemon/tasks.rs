@@ -13,7 +13,7 @@ use crate::node::health::{
     restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
-use crate::node::maintenance::{daily_snapshot, log_size, wal_bounds};
+use crate::node::maintenance::{daily_snapshot, log_size, unlogged_rows, wal_bounds};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{observer, stale_connection};
 use crate::node::standby_cluster::{peer_monitor, remote_monitor};
@@ -56,6 +56,7 @@ pub fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     start::<shutdown_watch::ShutdownWatch>(context);
     start::<stale_connection::ConnectionCheck>(context);
     start::<tablespace_probe::TablespaceProbe>(context);
+    start::<unlogged_rows::UnloggedSearch>(context);
     // These loops wait for events instead of a schedule.
     detach(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     detach(guard::watch_guard(context.clone()));

@@ -42,6 +42,8 @@ fn declined(seen: &LocalState, ttl_ms: u64) -> Option<String> {
 fn add_activities(facts: &mut Facts, seen: &LocalState) {
     facts.wal_space = seen.wal_space.filter(|_| facts.sql.as_ref().is_some_and(retains_old_wal));
     facts.wal_end = seen.server.wal_end;
+    let is_primary = facts.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
+    facts.unlogged_rows = is_primary.then_some(seen.server.unlogged_rows);
     if let Some(activity) = &seen.remote_hosts.activity {
         facts.remote_activity = Some(activity.clone());
         facts.unlisted_primary_responds = seen.remote_hosts.unlisted.responds();

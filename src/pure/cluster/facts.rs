@@ -12,6 +12,7 @@ pub mod promotion_hold;
 pub mod remote_activity;
 pub mod slot_gap;
 pub mod sql;
+pub mod unlogged_rows;
 pub mod wait;
 
 use serde::{Deserialize, Serialize};
@@ -34,6 +35,7 @@ use pooler::PoolerFacts;
 use remote_activity::Activity;
 use slot_gap::SlotGap;
 use sql::{SqlFacts, SqlFailure};
+use unlogged_rows::UnloggedRows;
 use wait::{CommandReport, WaitingFlow};
 
 pub use data_directory::DataDirectory;
@@ -227,6 +229,9 @@ pub struct Facts {
     /// The newest timeline whose leader is known to have archived all histories up to its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_histories: Option<u32>,
+    /// Whether a primary's unlogged tables have rows. Other members do not report it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unlogged_rows: Option<UnloggedRows>,
     /// The facts that the consensus adds. Their keys are at the top level of the JSON object.
     #[serde(flatten)]
     pub derived: Derived,
@@ -242,6 +247,11 @@ impl Facts {
             sql.carry_over_waits(previous);
         }
         self
+    }
+
+    /// Returns true if a change of this primary may lose the rows of an unlogged table.
+    pub(crate) fn has_unlogged_rows(&self) -> bool {
+        self.unlogged_rows.is_some_and(|rows| rows.may_exist)
     }
 
     /// Returns true if PostgreSQL is running but serves no clients, or only reads, because of an

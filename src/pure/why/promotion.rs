@@ -351,6 +351,10 @@ pub fn dry_run(snapshot: &Snapshot, body: &Map<String, Value>, now_epoch_s: u64)
     if let Some(facts) = candidate.as_deref().and_then(|name| facts_of(snapshot, name)) {
         warnings.extend(facts.slot_gaps.iter().map(|it| it.warning(&facts.name)));
     }
+    if snapshot.leader_facts().is_some_and(|facts| facts.has_unlogged_rows()) {
+        warnings
+            .push("the primary has unlogged tables with rows, which a switchover empties".into());
+    }
     DryRun {
         accepted: result.is_ok(),
         primary: snapshot.leader().map(str::to_owned),

@@ -20,6 +20,7 @@ use surus_pure::cluster::facts::contradiction::Contradictions;
 use surus_pure::cluster::facts::outage::{Outage, Symptom};
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::facts::sql::{SqlFacts, SqlFailure};
+use surus_pure::cluster::facts::unlogged_rows::UnloggedRows;
 use surus_pure::cluster::facts::{DataDirectory, Phase, RemoteFacts};
 use surus_pure::cluster::failover::reception::Reception;
 use surus_pure::cluster::pooler::PoolerFacts;
@@ -179,6 +180,7 @@ pub struct Observed {
     pub(crate) wal_search: Option<(tokio::time::Instant, watch::Receiver<()>)>,
     /// The timeline and the end of the WAL in pg_wal, while the last lease holder's server is down.
     pub(crate) wal_end: Option<(u32, Lsn)>,
+    pub(crate) unlogged_rows: UnloggedRows,
     /// The start time of a server and the size of its WAL segments; `None` if not read yet.
     pub(crate) segment_bytes: Option<(String, u64)>,
     /// The timeline that a standby is replaying; `None` if not determined yet.

@@ -17,6 +17,7 @@ use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
+use crate::os::fs::is_absent;
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::remove;
 
@@ -113,6 +114,27 @@ fn test_of_switch_point(Lsn(checkpoint): Lsn) -> String {
          bytes=$(((0x$high << 32) + 0x$low - {checkpoint})) && \
          test $bytes -gt 0 && test $bytes -le {CHECKPOINT_BYTES_MAX})"
     )
+}
+
+/// Returns true if an unlogged table has pages. Unlike an index or a sequence, a table has an empty
+/// initialization fork. This call blocks.
+pub(crate) fn has_rows(server: &Server) -> Result<bool, Problem> {
+    let files = server.files();
+    let size = |path: &Path| match files.at(path, || fs::metadata(path)) {
+        Err(error) if is_absent(&error) => Ok(0),
+        found => found.map(|it| it.len()).context(path.display()),
+    };
+    for database in databases(server)? {
+        for path in files.entries(&database)? {
+            if let Some(main) = name(&path).strip_suffix("_init")
+                && size(&path)? == 0
+                && size(&database.join(main))? > 0
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the cluster's directory of each database in each tablespace.
@@ -237,5 +259,18 @@ mod tests {
             assert_eq!(fs::read_to_string(server.data_dir.join(UNLOGGED[0])).expect("a file"), "");
             assert!(!server.data_dir.join("base/5").join(LINKS).exists());
         }
+    }
+
+    #[test]
+    fn only_a_table_with_pages_has_rows() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = recovered(dir.path(), "0/1");
+        let has_rows_with = |init: &str, main: &str| {
+            fs::write(server.data_dir.join("base/5/16400_init"), init).expect("written");
+            fs::write(server.data_dir.join("base/5/16400"), main).expect("written");
+            has_rows(&server).expect("the directory is readable")
+        };
+        assert!(has_rows_with("", "rows"));
+        assert!(!has_rows_with("", "") && !has_rows_with("index", "index"));
     }
 }

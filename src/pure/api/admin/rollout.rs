@@ -130,6 +130,12 @@ fn described(survey: &Survey, turns: &[Planned]) -> Vec<Value> {
         let name = survey.name(*id);
         let description = match way {
             Way::Replica => format!("restart the replica {name}"),
+            Way::InPlace if survey.facts.get(id).is_some_and(|it| it.has_unlogged_rows()) => {
+                format!(
+                    "restart the leader {name} in place, which interrupts writes; a switchover would \
+                 empty its unlogged tables"
+                )
+            }
             Way::InPlace => format!("restart the leader {name} in place, which interrupts writes"),
             Way::Lowering => format!(
                 "restart the leader {name} in place, which interrupts writes; a switchover cannot \

@@ -7,7 +7,7 @@ use crate::postgres::wal::timeline_history::Switch;
 #[test]
 fn facts_take_less_than_two_kilobytes() {
     let bytes = size_of::<Facts>() + 16;
-    assert!(bytes <= 1824, "{bytes}: box large, rarely used fields");
+    assert!(bytes <= 1856, "{bytes}: box large, rarely used fields");
 }
 
 /// Neither a password that was changed outside Surus nor one slow response may remove the primary

@@ -90,7 +90,8 @@ fn way_of_leader(survey: &Survey, restart: &RollingRestart) -> Way {
             && !survey.is_held_by_delay(id)
             && !survey.has_failing_build(id)
     };
-    match restart.options.in_place || !survey.replicas().any(may_lead) {
+    let would_lose_rows = leader.is_some_and(|facts| facts.has_unlogged_rows());
+    match restart.options.in_place || would_lose_rows || !survey.replicas().any(may_lead) {
         true => Way::InPlace,
         false => Way::Switchover,
     }

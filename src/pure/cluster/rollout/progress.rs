@@ -155,6 +155,10 @@ fn begin(survey: &Survey, restart: &RollingRestart) -> Result<Step, String> {
     if awaits_limits && !is_delayed && restart.lowered_at.is_some_and(|at| sql.replay_lsn < at) {
         return Err(format!("{name} has not replayed the leader's lowered limits yet"));
     }
+    let is_unchecked = facts.unlogged_rows.is_some_and(|it| it.rollout_version != restart.version);
+    if way == Way::Switchover && is_unchecked {
+        return Err(format!("{name} has not checked its unlogged tables yet"));
+    }
     let request = way.hands_over().then(|| leader_change(survey, restart, (id, way)));
     let turn = Turn {
         member,

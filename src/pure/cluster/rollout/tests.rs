@@ -214,6 +214,24 @@ fn leader_hands_over_within_its_site_or_restarts_in_place() {
     assert_eq!(three().play(back), "n2 n3 n1>n3 n3>n1");
 }
 
+#[test]
+fn leader_with_unlogged_rows_restarts_in_place() {
+    use crate::cluster::facts::unlogged_rows::UnloggedRows;
+    for (may_exist, expected) in [(true, "n1"), (false, "n1>n3")] {
+        let mut cluster = three();
+        cluster.node(1).unlogged_rows = Some(UnloggedRows::default());
+        cluster.start(Options::default());
+        assert_eq!(
+            [cluster.take_turn(), cluster.take_turn()],
+            ["n2", "n3"].map(|it| Some(it.into()))
+        );
+        assert_eq!(cluster.obstacle(), "n1 has not checked its unlogged tables yet");
+        let rollout_version = cluster.record().version;
+        cluster.node(1).unlogged_rows = Some(UnloggedRows { may_exist, rollout_version });
+        assert_eq!(cluster.take_turn().as_deref(), Some(expected));
+    }
+}
+
 /// Spec: ROL-4.
 #[test]
 fn lowered_limit_restarts_leader_in_place_before_replicas() {
