@@ -203,7 +203,8 @@ mod tests {
         let node = retaining_node("echo >> DIR/runs; exec sleep 600").await;
         let (mut task, runs) = (RetainedWal::default(), node.dir.path().join("runs"));
         let grant = async {
-            assert!(within(Duration::from_secs(30), || runs.exists()).await);
+            let has_run = || fs::read(&runs).is_ok_and(|lines| !lines.is_empty());
+            assert!(within(Duration::from_secs(30), has_run).await);
             node.lease(1);
         };
         assert_eq!(tokio::join!(task.run(&node.context), grant).0, Ok(()));
