@@ -51,7 +51,6 @@ pub fn start_daemon(world: &mut World, at: usize) {
         log: host.disk.read_log(),
         now: host.local(ctx),
     });
-    core.require_all_partners();
     let saved = &host.disk.bounds_file.durable.saved;
     core.restore_bounds(saved.clone());
     host.daemon = Some(Daemon { saver: Saver::new(saved.clone()), ..Daemon::new(core) });

@@ -60,7 +60,7 @@ pub fn wipe_state(world: &mut World, at: usize, ms: Millis) -> bool {
 }
 
 /// Returns true if every other node knows the cluster. Two nodes without state can otherwise form a
-/// second one, unless `raft.require_all_partners` is set.
+/// second one, because the simulator runs with `raft.require_all_partners: false`.
 fn others_have_state(world: &World, at: usize) -> bool {
     let has_state = |host: &Host| host.disk.founding_record.cluster_id.is_some();
     world.hosts.iter().all(|host| host.at == at || has_state(host))
