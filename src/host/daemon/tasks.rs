@@ -13,7 +13,7 @@ use crate::node::health::{
     restored_data, shutdown_watch, tablespace_probe,
 };
 use crate::node::maintenance::cutover;
-use crate::node::maintenance::{daily_snapshot, log_size, unlogged_rows, wal_bounds};
+use crate::node::maintenance::{daily_snapshot, file_upkeep, wal_bounds};
 use crate::node::slots::{logical, physical};
 use crate::node::standby::{observer, stale_connection};
 use crate::node::standby_cluster::{peer_monitor, remote_monitor};
@@ -37,11 +37,11 @@ pub fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     start::<cutover::follow_up::FollowUp>(context);
     start::<disk_probe::DiskProbe>(context);
     start::<edited_files::EditedFiles>(context);
+    start::<file_upkeep::FileUpkeep>(context);
     start::<guard_report::GuardReport>(context);
     start::<history_files::HistoryArchiver>(context);
     start::<last_backup::LastBackup>(context);
     start::<log_probe::LogProbe>(context);
-    start::<log_size::LogSize>(context);
     start::<logical::LogicalSlots>(context);
     start::<login_probe::LoginProbe>(context);
     start::<monitor::crash::CrashCheck>(context);
@@ -56,7 +56,6 @@ pub fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     start::<shutdown_watch::ShutdownWatch>(context);
     start::<stale_connection::ConnectionCheck>(context);
     start::<tablespace_probe::TablespaceProbe>(context);
-    start::<unlogged_rows::UnloggedSearch>(context);
     // These loops wait for events instead of a schedule.
     detach(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
     detach(guard::watch_guard(context.clone()));

@@ -13,15 +13,15 @@ use surus_pure::problem::{Problem, ResultExt};
 const INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
-pub(crate) struct UnloggedSearch {
+pub(super) struct UnloggedSearch {
     searched_at: Option<Instant>,
 }
 
 impl Task for UnloggedSearch {
     const SCOPE: Scope = Scope::Primary;
 
-    fn schedule(&self, _: &NodeContext) -> Schedule {
-        Schedule::Every(Duration::from_secs(1))
+    fn schedule(&self, context: &NodeContext) -> Schedule {
+        Schedule::every_loop_wait(context)
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {

@@ -1,19 +1,22 @@
-//! Truncates PostgreSQL's log file, so that it does not fill the disk of the Raft log. Also saves
-//! the first failures of lasting faults, which the bounded logs and journal would lose.
+//! Runs the periodic work on files that is not urgent. It truncates PostgreSQL's log file, so that
+//! it does not fill the disk of the Raft log. It also saves the first failures of lasting faults,
+//! and searches for unlogged tables.
 use std::rc::Rc;
 
 use super::first_failures::Keeper;
+use super::unlogged_rows::UnloggedSearch;
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::{Schedule, Scope, Task, run_once};
 use crate::os::procfs::blocking;
 use surus_pure::problem::Problem;
 
 #[derive(Default)]
-pub(crate) struct LogSize {
+pub(crate) struct FileUpkeep {
     first_failures: Keeper,
+    unlogged: UnloggedSearch,
 }
 
-impl Task for LogSize {
+impl Task for FileUpkeep {
     const SCOPE: Scope = Scope::Always;
     const RUNS_AT_START: bool = true;
 
@@ -22,6 +25,7 @@ impl Task for LogSize {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        run_once(&mut self.unlogged, context).await;
         let server = context.server()?;
         let truncated = blocking(move || server.truncate_log()).await?;
         self.first_failures.run(context).await.and(truncated)
@@ -38,7 +42,7 @@ mod tests {
         let node = FakeNode::new("");
         let log = node.context.server().expect("the node has a server").log().log_path();
         std::fs::File::create(&log).and_then(|file| file.set_len(1 << 30)).expect("a sparse file");
-        assert_eq!(LogSize::default().run(&node.context).await, Ok(()));
+        assert_eq!(FileUpkeep::default().run(&node.context).await, Ok(()));
         assert_eq!(std::fs::metadata(log).expect("the log file exists").len(), 0);
     }
 }
