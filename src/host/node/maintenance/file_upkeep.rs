@@ -6,7 +6,7 @@ use std::rc::Rc;
 use super::first_failures::Keeper;
 use super::unlogged_rows::UnloggedSearch;
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Scope, Task, run_once};
+use crate::node::task::{Schedule, Scope, Task};
 use crate::os::procfs::blocking;
 use surus_pure::problem::Problem;
 
@@ -25,10 +25,10 @@ impl Task for FileUpkeep {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        run_once(&mut self.unlogged, context).await;
         let server = context.server()?;
         let truncated = blocking(move || server.truncate_log()).await?;
-        self.first_failures.run(context).await.and(truncated)
+        let saved = self.first_failures.run(context).await;
+        saved.and(truncated).and(self.unlogged.run(context).await)
     }
 }
 

@@ -1,9 +1,8 @@
 //! Finds out whether the primary's unlogged tables have rows, which a switchover would lose.
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use crate::node::NodeContext;
-use crate::node::task::{Schedule, Scope, Task};
+use crate::node::task::{Scope, during};
 use crate::os::procfs::blocking;
 use crate::postgres::recovery::unlogged;
 use surus_pure::cluster::facts::unlogged_rows::UnloggedRows;
@@ -17,14 +16,17 @@ pub(super) struct UnloggedSearch {
     searched_at: Option<Instant>,
 }
 
-impl Task for UnloggedSearch {
-    const SCOPE: Scope = Scope::Primary;
-
-    fn schedule(&self, context: &NodeContext) -> Schedule {
-        Schedule::every_loop_wait(context)
+impl UnloggedSearch {
+    /// Repeats the search on a primary if it is due, and forgets its result on any other server.
+    pub(super) async fn run(&mut self, context: &NodeContext) -> Result<(), Problem> {
+        during(context, Scope::Primary, self.search(context)).await.unwrap_or_else(|| {
+            context.seen.borrow_mut().server.unlogged_rows = UnloggedRows::default();
+            self.searched_at = None;
+            Ok(())
+        })
     }
 
-    async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+    async fn search(&mut self, context: &NodeContext) -> Result<(), Problem> {
         let view = context.view();
         let active = view.cluster.rollout.as_ref().filter(|restart| restart.is_active());
         let rollout_version = active.map_or(0, |restart| restart.version);
@@ -43,10 +45,5 @@ impl Task for UnloggedSearch {
             context.wake.poll.notify_one();
         }
         found.map(drop).context("could not search for unlogged tables")
-    }
-
-    fn withdraw(&mut self, context: &NodeContext) {
-        context.seen.borrow_mut().server.unlogged_rows = UnloggedRows::default();
-        self.searched_at = None;
     }
 }
