@@ -217,8 +217,8 @@ pub fn eligible(
     }
     if !holds_all || election.leader_runs {
         check_lag(election, candidate.member, facts, (timeline, position))?;
+        check_timeline(election, candidate.member, (timeline, position))?;
     }
-    check_timeline(election, candidate.member, (timeline, position))?;
     Ok((effective_timeline, position))
 }
 

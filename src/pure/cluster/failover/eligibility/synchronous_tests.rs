@@ -46,6 +46,10 @@ fn synchronous_standby_may_lack_unacknowledged_wal() {
         c.sql().receive_lsn = Lsn(1);
     };
     assert_eligible(behind);
+    assert_eligible(|c| {
+        behind(c);
+        (c.sql().timeline, c.dynamic.check_timeline) = (2, true);
+    });
     let leader_runs = |c: &mut Case| {
         behind(c);
         c.leader_runs = true;
