@@ -209,8 +209,8 @@ pub enum Operation {
     /// shutdown is short. Does nothing if they have run in the background, or if the stop is
     /// urgent. A failed checkpoint is not an error.
     WriteBuffers,
-    /// Waits until a stopped member can be compared with the source, which is at once unless the
-    /// source is the leader. It has no effect and never fails.
+    /// Waits until a stopped member can be compared with the source. Returns immediately if the
+    /// source is not the leader. The operation changes nothing and never fails.
     AwaitLeader { source: Source },
     /// Fails without an effect, because the flow lacks the knowledge that the activity needs.
     Fail { problem: Problem },

@@ -157,7 +157,7 @@ impl Visitor for Decode<'_> {
 
     fn visit<F: FollowsSituation>(self) -> serde_json::Result<()> {
         Record::<F>::deserialize(self.0)?;
-        // The event `Beat` of 0.1.0 no longer exists. A flow resumes without its input.
+        // Only 0.1.0 has the event `Beat`. A flow resumes without decoding its input.
         let input = Some(&self.0["input"]).filter(|input| input.pointer("/Event/Beat").is_none());
         input.map(Option::<Input<F>>::deserialize).transpose().map(drop)
     }

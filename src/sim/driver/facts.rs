@@ -26,7 +26,7 @@ const SENDER_MS: Millis = 2500;
 /// The longest silence in ms for which a standby still reports itself as streaming.
 const STREAMS_MS: Millis = 1000;
 
-/// Returns this node's current facts for its own decisions.
+/// Returns the current facts on which this node bases its local decisions.
 pub fn own(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context) -> Facts {
     let published = host.daemon.as_ref().and_then(|daemon| daemon.published.as_deref());
     of(host, sql, remote, ctx).completed_from(published)

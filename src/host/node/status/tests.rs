@@ -214,7 +214,7 @@ async fn facts_report_noloadbalance_tag() {
     assert!(reported("tags: {noloadbalance: true}\n") && !reported(""));
 }
 
-/// The simulator decides with all derived facts, so it cannot reveal one that the daemon omits.
+/// The simulator has its own driver, so it cannot detect a derived fact that the daemon omits.
 #[actix::test]
 async fn own_facts_include_everything_that_the_consensus_derives() {
     let node = FakeNode::new("");

@@ -192,7 +192,7 @@ impl Server {
         Ok(long_options(&output.stdout))
     }
 
-    /// Runs a replica method for a test, as a step of its own and without options.
+    /// Runs a replica method without options, outside a replica build. Only tests call this.
     #[cfg(any(test, feature = "testing"))]
     pub async fn run_method_alone(
         &self,

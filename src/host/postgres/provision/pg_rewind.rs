@@ -80,7 +80,8 @@ impl Server {
     /// once all data is on disk. The rewind fails if pg_rewind waits for restore_command for longer
     /// than `restore_max`, or if its transfer stands still.
     ///
-    /// `is_lost` tells whether to stop waiting for the source, given whether the data has changed.
+    /// `is_lost` returns true if Surus must stop waiting for the source. Its argument is true if
+    /// the data has already changed.
     /// A crashed standby stays marked after any failure, so it is retried here, for as long as
     /// `may_retry` permits. That function also waits for the delay.
     pub(crate) async fn rewind<F: Future<Output = bool>>(

@@ -12,8 +12,8 @@ const FIRST: Version = [0, 1, 0];
 pub(crate) const LOCAL_COMMITS: Version = [0, 11, 0];
 
 impl Command {
-    /// Returns the first version that can read this command, among those that may be members. A
-    /// command that gets a new field needs that field's version while the field is set.
+    /// Returns the oldest supported version that can read this command. If the command sets a
+    /// field that was added later, returns the version that added the field.
     fn since(&self) -> Version {
         match self {
             Command::SetSync { sync: Some(sync), .. } if sync.records_local_commits() => {

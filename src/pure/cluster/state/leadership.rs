@@ -99,7 +99,7 @@ impl Sync {
         Sync { leader, copies, timeline, before, ..Sync::default() }
     }
 
-    /// Returns true if this set or one that may still apply has local commits.
+    /// Returns true if `has_local_commits` is set here or in one of the earlier sets in `before`.
     pub(crate) fn records_local_commits(&self) -> bool {
         self.has_local_commits || self.before.as_deref().is_some_and(Sync::records_local_commits)
     }

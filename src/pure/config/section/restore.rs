@@ -16,7 +16,8 @@ const PLACEHOLDERS: [&str; 4] = ["type", "target", "timeline", "backup"];
 /// The methods that copy a running server or create an empty one.
 pub(crate) const BUILT_IN: [&str; 3] = ["basebackup", "delta", "initdb"];
 
-/// Section `restore`: how this node restores a backup. The serialized names are those of a dump.
+/// The section `restore`, which defines how this node restores a backup. Dumps contain the
+/// serialized field names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct RestoreSettings {
     /// The name of the method that restores a backup.
