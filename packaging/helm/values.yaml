@@ -44,7 +44,7 @@ tls:
 
 # The dynamic configuration. Each `helm upgrade` replaces the cluster's dynamic configuration with this one.
 config:
-  synchronous_mode: "on"
+  synchronous_mode: quorum
   postgresql:
     use_pg_rewind: true
     parameters:

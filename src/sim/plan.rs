@@ -23,7 +23,7 @@ use environment::Environment;
 use long_steps::LongStep;
 use revert::Revert;
 use surus_pure::cluster::Millis;
-use surus_pure::config::{Dynamic, SynchronousMode};
+use surus_pure::config::{Dynamic, SafeDefaults, SynchronousMode};
 use surus_pure::flow::any::Creation;
 use surus_pure::flow::bootstrap::Limits;
 
@@ -162,19 +162,21 @@ pub(crate) const PEER_SLOT: &str = "other_site";
 
 impl Default for Plan {
     fn default() -> Plan {
-        Plan::quiet(1, 3)
+        let mut plan = Plan::quiet(1, 3);
+        plan.use_default_mode();
+        plan
     }
 }
 
 impl Plan {
-    /// Returns the plan of a cluster without faults.
+    /// Returns the plan of an asynchronous cluster without faults.
     pub fn quiet(seed: u64, nodes: usize) -> Plan {
         Plan {
             seed,
             nodes,
             ttl_ms: 3000,
             loop_wait_ms: 1000,
-            config: json!({"ttl": 3, "loop_wait": 1, "retry_timeout": 1}),
+            config: json!({"ttl": 3, "loop_wait": 1, "retry_timeout": 1, "synchronous_mode": false}),
             methods: vec![String::from("initdb")],
             has_script: true,
             synchronous: false,
@@ -263,10 +265,25 @@ impl Plan {
 
     /// Updates the fields that are derived from the dynamic configuration.
     pub fn read_config(&mut self) {
-        let dynamic = Dynamic::from_value(Some(&self.config));
+        let dynamic = Dynamic::with_defaults(Some(&self.config), Some(SafeDefaults::FIRST));
         (self.ttl_ms, self.loop_wait_ms) = (dynamic.ttl_ms, dynamic.loop_wait_ms);
         self.synchronous = dynamic.synchronous_mode != SynchronousMode::Off;
         self.standby = dynamic.standby_cluster.is_some();
+    }
+
+    /// Removes the keys that select the replication mode.
+    pub(crate) fn use_default_mode(&mut self) {
+        if let Some(config) = self.config.as_object_mut() {
+            config.retain(|key, _| !key.starts_with("synchronous_"));
+        }
+        self.synchronous = true;
+    }
+
+    /// Lets three seeds in five use the default replication mode.
+    fn mostly_use_default_mode(&mut self) {
+        if Rng::new(self.seed ^ 0xDEFA_0175).in_thousand(600) {
+            self.use_default_mode();
+        }
     }
 
     /// Slows operations down for two seeds in five, so that other events can happen while they run.

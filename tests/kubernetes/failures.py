@@ -54,7 +54,7 @@ def delete_all_pods_with_lag(release):
     """The replica that lacks the last commits must not become the primary."""
     with release.step("Switch to asynchronous mode"):
         release.upgrade(config={"synchronous_mode": "off"})
-        assert "sync_standby" not in release.ctl("list --format json").lower().replace(" ", "_")
+        assert "quorum_standby" not in release.ctl("list --format json").lower().replace(" ", "_")
     with release.step("Delete all pods while a replica lags") as writer:
         address = get(f"pod/{release.replicas()[0]}")["status"]["podIP"]
         chain = f"chain forward {{ type filter hook forward priority 0; ip saddr {address} tcp dport 5432 drop; }}"
@@ -63,7 +63,7 @@ def delete_all_pods_with_lag(release):
         run("kubectl delete pods --all && nft delete table ip lag")
     with release.step("Return to the default configuration"):
         release.upgrade(config={})
-        wait_until("a standby is synchronous", lambda: "Sync Standby" in release.ctl("list"))
+        wait_until("a standby is synchronous", lambda: "Quorum Standby" in release.ctl("list"))
 
 
 def lose_node(release, description, lose, restore):

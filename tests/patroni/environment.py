@@ -102,6 +102,8 @@ def rewrite(path, raft):
     config['raft'] = raft(config['scope'])
     if 'dcs' in config.get('bootstrap', {}):
         config['bootstrap']['dcs']['primary_suspend_timeout'] = 5
+        # The scenarios begin with asynchronous replication, which is Patroni's default.
+        config['bootstrap']['dcs'].setdefault('synchronous_mode', False)
     with open(path, 'w') as file:
         yaml.safe_dump(config, file)
 

@@ -72,13 +72,14 @@ class Deployment(backup.Cluster):
         self.app = self.hosts["app"]
         self.shared = self.directory / "shared"
 
-    def set_up(self, binary: Path, synchronous_mode: str) -> None:
+    def set_up(self, binary: Path, synchronous_mode: str | None) -> None:
         create_lab(self, binary)
         backup.step("Create the cluster")
         for host in self.hosts.values():
             install(host)
         self.initialize()
-        self.ctl(f"edit-config -s synchronous_mode={synchronous_mode} --force")
+        if synchronous_mode:
+            self.ctl(f"edit-config -s synchronous_mode={synchronous_mode} --force")
         self.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
         self.sql("CREATE DATABASE app OWNER app")
 

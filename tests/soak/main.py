@@ -2,7 +2,7 @@
 """Puts a cluster through stalls, maintenance and failures while pgbench runs. Needs root and Debian.
 
 Three database hosts and one application host boot with systemd-nspawn, on this machine's Debian release. The members
-run in synchronous mode with the default timings, and with the manual's recipes for pgBackRest, PgBouncer and HAProxy.
+run with the default replication mode and timings, and with the manual's recipes for pgBackRest, PgBouncer and HAProxy.
 pgbench writes about 30 transactions per second through the poolers and HAProxy.
 
 Each round performs every event once, in an order that the seed determines: stalls of 7 s and 20 s, a connection storm,
@@ -152,7 +152,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--minutes", type=float, metavar="N", help="the duration, but at least one round (default: 20; 0 with --sites)"
     )
-    parser.add_argument("--mode", choices=["on", "quorum"], help="synchronous_mode of one site (default: on)")
+    parser.add_argument("--mode", choices=["on", "quorum"], help="synchronous_mode of one site (default: unset)")
     parser.add_argument("--seed", type=int, default=random.randrange(2**15), metavar="N", help="orders the events")
     events = f"{', '.join(EVENTS)}; with --sites: {', '.join(site_events.EVENTS)}"
     parser.add_argument("--only", nargs="+", metavar="EVENT", help=f"perform only these of: {events}")
@@ -191,7 +191,7 @@ def main() -> None:
             lab.set_up(binary)
             failures = site_events.run_events(lab, schedule(arguments.only, arguments.minutes))
         else:
-            lab.set_up(binary, arguments.mode or "on")
+            lab.set_up(binary, arguments.mode)
             failures = run_events(lab, arguments.only, arguments.minutes)
     finally:
         try:

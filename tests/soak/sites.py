@@ -154,7 +154,6 @@ class Sites(Lab):
         self.app.run(f"cd /srv/shared && sudo {init}")
         for host in site.members:
             host.run(f"sudo install -m 640 /srv/shared/{site.scope}/{host.name}/surus.yml /etc/surus/")
-            edit_config(host, "synchronous_mode: off", "synchronous_mode: quorum")
 
     def set_up_standby_cluster(self) -> None:
         def with_rules(example: str, host: Host) -> str:

@@ -90,8 +90,10 @@ fn blocked_commits(client: &Client, cluster: &Cluster, list: &[Member]) -> Optio
         return None;
     }
     match client.any("/config").and_then(parse) {
-        Ok(config) => readiness::is_strict(&Dynamic::from_value(Some(&config)))
-            .then(|| readiness::last_standby(&names.join(" and "))),
+        Ok(config) => {
+            readiness::is_strict(&Dynamic::with_defaults(Some(&config), cluster.surus.defaults))
+                .then(|| readiness::last_standby(&names.join(" and ")))
+        }
         Err(problem) => Some(format!("could not check whether commits would wait: {problem}")),
     }
 }

@@ -12,7 +12,7 @@ use crate::ctl::select::{self, Member};
 use crate::ctl::{Outcome, Stop, prompt, steps};
 use surus_pure::api::bodies::cluster::{Cluster, Lag};
 use surus_pure::cluster::progress::Step;
-use surus_pure::config::SynchronousMode;
+use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::doctor::preflight::Report;
 use surus_pure::why::DryRun;
 
@@ -213,7 +213,7 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
     let candidate = candidate(&scope, &offered, leader, &task.candidate, task.force)?;
     let candidate = candidate.ok_or("Failover could be performed only to a specific candidate")?;
     if !task.force {
-        if is_asynchronous(client, &all, &candidate) {
+        if is_asynchronous(client, &body, &candidate) {
             let question =
                 format!("Are you sure you want to failover to the asynchronous node {candidate}?");
             prompt::confirm_or_fail(&question, "Aborting failover")?;
@@ -253,14 +253,14 @@ fn data_loss_warning(all: &[Member], candidate: &str) -> Option<String> {
 }
 
 /// Returns true if synchronous mode is on and commits do not wait for this member.
-fn is_asynchronous(client: &Client, all: &[Member], candidate: &str) -> bool {
+fn is_asynchronous(client: &Client, body: &Cluster, candidate: &str) -> bool {
     let config = client.any("/config").ok().and_then(|r| serde_json::from_str(&r.body).ok());
-    lacks_commits(&config.unwrap_or_default(), all, candidate)
+    let dynamic = Dynamic::with_defaults(config.as_ref(), body.surus.defaults);
+    lacks_commits(&dynamic, &select::all(body), candidate)
 }
 
-fn lacks_commits(config: &Value, all: &[Member], candidate: &str) -> bool {
-    let synchronous = SynchronousMode::parse(&config["synchronous_mode"]);
-    let synchronous = synchronous.is_some_and(|mode| mode != SynchronousMode::Off);
+fn lacks_commits(dynamic: &Dynamic, all: &[Member], candidate: &str) -> bool {
+    let synchronous = dynamic.synchronous_mode != SynchronousMode::Off;
     let role = all.iter().find(|member| member.name == candidate).map(|m| &m.row.role);
     let listed = role.is_some_and(|role| role == "sync_standby" || role == "quorum_standby");
     synchronous && !listed
@@ -387,8 +387,10 @@ mod tests {
     fn async_candidate_is_detected_for_every_mode_spelling() {
         let body = json!({"members": [{"name": "b", "role": "sync_standby"}, {"name": "c", "role": "replica"}]});
         let all = select::all(&typed(&body));
-        let is_async =
-            |mode: Value, name: &str| lacks_commits(&json!({"synchronous_mode": mode}), &all, name);
+        let is_async = |mode: Value, name: &str| {
+            let config = json!({"synchronous_mode": mode});
+            lacks_commits(&Dynamic::from_value(Some(&config)), &all, name)
+        };
         for on in [json!(true), json!("true"), json!("yes"), json!(1), json!("Quorum")] {
             assert!(is_async(on.clone(), "c") && !is_async(on.clone(), "b"), "{on}");
         }

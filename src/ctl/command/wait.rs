@@ -86,7 +86,7 @@ fn observe(client: &Client, needs_replicas: bool) -> Result<Observation, Problem
     }
     let config = client.any("/config").and_then(parse);
     let config = config.context("could not read the dynamic configuration")?;
-    observation.dynamic = Dynamic::from_value(Some(&config));
+    observation.dynamic = Dynamic::with_defaults(Some(&config), observation.cluster.surus.defaults);
     for member in select::all(&observation.cluster) {
         if needs_replicas || select::is_leader(&member) {
             let status = status(client, &member).map_err(|problem| problem.to_string());

@@ -17,11 +17,12 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::conf::validate::{Scope, Subject};
 use crate::postgres::recovery::unlogged;
-use overrides::{log_overrides, origin_limit, take_defaults};
+use overrides::{check_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use sources::RoleSettings;
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::sync::names_before_promotion;
+use surus_pure::config::dynamic::default_ttl::first_settings;
 use surus_pure::config::{Dynamic, PostgresSettings, SynchronousMode};
 use surus_pure::flow::node::State;
 use surus_pure::operation::Source;
@@ -169,7 +170,7 @@ async fn files_in_role(
     };
     defaults.extend(role_defaults);
     used.extend(configured);
-    log_overrides(context, server, &settings, used).await;
+    let keeps_own_names = check_overrides(context, server, &settings, used).await;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
     let follows = standby.is_some_and(Option::is_some);
     unlogged::restore_at_promotion(server, (&control, follows), &mut recovery)?;
@@ -184,7 +185,7 @@ async fn files_in_role(
         signal: if standby.is_some() { Signal::Standby } else { Signal::None },
         arguments: command_line(&parameters).into_iter().chain(target).collect(),
         keep_auto_conf: false,
-        owns_sync_names: sync_names.is_some(),
+        owns_sync_names: sync_names.is_some() && !keeps_own_names,
         number,
     })
 }
@@ -328,7 +329,7 @@ pub(crate) fn require_standby_at_start(
     let cluster = &context.view().cluster;
     let dynamic = match cluster.config {
         Some(_) => Dynamic::clone(&context.dynamic()),
-        None => Dynamic::from_value(context.first_config().as_ref()),
+        None => first_settings(context.first_config().as_ref()),
     };
     if let Some(wanted) = names_before_promotion(cluster, &dynamic)
         && synchronous_standby_names(context, server)?.is_none_or(|names| names.is_empty())

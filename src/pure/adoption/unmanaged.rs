@@ -54,8 +54,8 @@ pub(super) fn keep_settings(plan: &mut Plan, own: &Postgresql, found: &Found) {
     let waits = found.setting("synchronous_standby_names").is_some_and(|names| !names.is_empty());
     if waits && dynamic.synchronous_mode == SynchronousMode::Off {
         plan.notes.push(String::from(
-            "the server sets synchronous_standby_names, but bootstrap.dcs does not set \
-             synchronous_mode; a failover can lose acknowledged commits until you set it",
+            "the server sets synchronous_standby_names, so synchronous_mode is off unless \
+             bootstrap.dcs sets it; a failover can then lose acknowledged commits",
         ));
     }
 }

@@ -226,6 +226,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         resume_waits_for: cluster.resume_waits_for().map(Into::into),
         no_synchronous: snapshot.without_synchronous().map(Into::into),
         no_synchronous_remedy: commit_remedy(snapshot).map(Into::into),
+        defaults: cluster.safe_defaults,
         rollout: rollout::status(snapshot),
         cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),

@@ -8,7 +8,7 @@ use super::snapshot::Snapshot;
 use super::{Answer, arbiter, sites};
 use crate::cluster::state::Member;
 use crate::cluster::{Millis, RaftId};
-use crate::config::HostPort;
+use crate::config::{HostPort, SynchronousMode};
 use crate::view::View;
 
 mod removal;
@@ -150,7 +150,7 @@ fn tolerance_message(
         }
         Some(0) if voters == 1 => format!("{head}: there is no other voter that could take over"),
         Some(0) => format!("{head}: you cannot lose another voter"),
-        Some(more) => format!("{head}: you can lose {more} more"),
+        Some(more) => format!("{head}: {}", tolerated_losses(snapshot, alive, more)),
     };
     if let Some(only) = only_copy(snapshot, alive) {
         text.push_str(&format!("; of the reachable members only {only} holds data"));
@@ -167,6 +167,25 @@ fn tolerance_message(
         }
     }
     text
+}
+
+/// Describes the simultaneous failures that the cluster survives, if Raft survives `more`. A
+/// failover also needs one of the standbys that have the last commit.
+fn tolerated_losses(snapshot: &Snapshot, alive: &[RaftId], more: usize) -> String {
+    let applies = snapshot.dynamic.synchronous_mode != SynchronousMode::Off
+        && !snapshot.in_standby_cluster()
+        && only_copy(snapshot, alive).is_none();
+    let sync = snapshot.view.cluster.sync.as_ref().filter(|_| applies);
+    match sync.map(|it| it.sync_standby.len().saturating_sub(it.quorum as usize)) {
+        Some(0) => format!(
+            "you can lose {more} more, but not the primary, because no standby is synchronous"
+        ),
+        Some(copies) if copies < more => format!(
+            "you can lose {copies} more, because each commit waits for only {}",
+            pluralize(copies, "standby")
+        ),
+        _ => format!("you can lose {more} more"),
+    }
 }
 
 /// Returns a message that names the dead voters and what to do about them. A replacement requires

@@ -302,8 +302,11 @@ impl<'a> Snapshot<'a> {
     }
 
     fn mode_lacks_standby(&self) -> bool {
-        let off =
-            self.dynamic.synchronous_mode == SynchronousMode::Off || self.in_standby_cluster();
+        let servers = self.view.cluster.members.values().filter(|it| !it.witness).count();
+        let is_alone = servers == 1 && !self.dynamic.synchronous_mode_strict;
+        let off = self.dynamic.synchronous_mode == SynchronousMode::Off
+            || self.in_standby_cluster()
+            || is_alone;
         let sync = self.view.cluster.sync.as_ref();
         let named = sync.is_some_and(|sync| !sync.sync_standby.is_empty());
         // Strict mode keeps the last standby in the set after it is lost.

@@ -9,6 +9,7 @@ pub mod pooler;
 pub mod progress;
 pub mod rewind;
 pub mod rollout;
+mod safe_defaults;
 mod sites;
 pub mod slots;
 pub mod standby_cluster;

@@ -50,7 +50,7 @@ impl ClusterState {
     /// Returns the effective dynamic configuration. A cluster whose `standby_cluster` section was
     /// removed follows its remote until it is promoted.
     pub fn dynamic(&self) -> Dynamic {
-        let mut dynamic = Dynamic::from_value(self.config.as_ref());
+        let mut dynamic = Dynamic::with_defaults(self.config.as_ref(), self.safe_defaults);
         if let (None, Some(standby)) = (&dynamic.standby_cluster, &self.standby) {
             let section_only = json!({"standby_cluster": standby.section});
             dynamic.standby_cluster = Dynamic::from_value(Some(&section_only)).standby_cluster;

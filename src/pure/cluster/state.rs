@@ -12,6 +12,7 @@ use super::failover::timelines::Timelines;
 use super::membership::node_key::NodeKey;
 use super::membership::tokens::IssuedToken;
 use super::standby_cluster::handover::Token;
+use crate::config::SafeDefaults;
 use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
 use events::Event;
@@ -130,6 +131,8 @@ pub struct ClusterState {
     pub cutover_history: Option<Shared<Vec<PastSwitch>>>,
     /// The last end of a lease that was recorded.
     pub lease_end: Option<Shared<LeaseEnd>>,
+    /// The defaults of the replication mode. `None` until every member runs 0.11.0.
+    pub safe_defaults: Option<SafeDefaults>,
 }
 
 /// A pause. It lasts from the configuration change that requested it until the holder's guard has a

@@ -12,6 +12,7 @@ pub(crate) mod model;
 pub mod overridden;
 mod parameters;
 pub mod permanent_slots;
+pub(crate) mod safe_defaults;
 pub mod slots_copy;
 pub mod unusable;
 
@@ -28,6 +29,7 @@ use super::section::postgresql_parse;
 use super::value::scalar::setting_text;
 use super::{CrossSite, Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
+use safe_defaults::SafeDefaults;
 use unusable::{DEFAULT_IS_USED, Findings, Unusable};
 
 /// Maximum JSON size of the dynamic configuration. The state stores `standby_cluster` twice.
@@ -41,11 +43,16 @@ impl Dynamic {
     /// All valid top-level keys, including the aliases of older Patroni versions.
     pub const KEYS: &'static [&'static str] = DYNAMIC_NAMES;
 
-    /// Parses `value` and applies defaults and limits. `None` yields all defaults.
+    /// Parses `value` for a cluster that has recorded no [`SafeDefaults`].
     pub fn from_value(value: Option<&Value>) -> Dynamic {
+        Dynamic::with_defaults(value, None)
+    }
+
+    /// Parses `value` and applies defaults and limits. `None` yields all defaults.
+    pub fn with_defaults(value: Option<&Value>, defaults: Option<SafeDefaults>) -> Dynamic {
         let source: Arc<str> = Arc::from("dynamic configuration");
         let tree = Node::from_value(value.unwrap_or(&Value::Null), &source);
-        let (mut dynamic, warnings, _) = parse(&tree, "");
+        let (mut dynamic, warnings, _) = parse(&tree, "", defaults);
         dynamic.warnings = warnings.iter().map(ToString::to_string).collect();
         dynamic
     }
@@ -60,7 +67,7 @@ impl Dynamic {
 
     /// Returns the values that [`Dynamic::from_value`] ignores or replaces.
     pub fn unusable(value: &Value) -> Vec<Unusable> {
-        parse(&Node::from_value(value, &Arc::from("dynamic configuration")), "").2
+        parse(&Node::from_value(value, &Arc::from("dynamic configuration")), "", None).2
     }
 }
 
@@ -74,13 +81,18 @@ pub(super) fn check_first(node: &Node, path: &str) -> Vec<Fault> {
             entries.push(("ttl".into(), Node { place: node.place.clone(), kind }));
         }
     }
-    parse(&node, path).1
+    parse(&node, path, None).1
 }
 
-fn parse(node: &Node, path: &str) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
+fn parse(
+    node: &Node,
+    path: &str,
+    defaults: Option<SafeDefaults>,
+) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let (report, findings) = (Report::default(), Findings::default());
     let top = Section::at(node, path, &report);
     let mut dynamic = read(&top, &findings);
+    safe_defaults::read(&top, defaults, &mut dynamic);
     // Only the faults of this section are needed here. See `Dynamic::peer_cluster_in`.
     read_peer(&top.child("peer_cluster"));
     parameters::check(&top.child("postgresql"), &findings);
@@ -115,12 +127,12 @@ fn read(top: &Section, findings: &Findings) -> Dynamic {
         primary_suspend_timeout_ms: seconds("primary_suspend_timeout"),
         failsafe_mode: top.flag("failsafe_mode").unwrap_or(false),
         pause: top.flag("pause").unwrap_or(false),
-        synchronous_mode: synchronous_mode(top),
+        safe_defaults: false,
+        has_default_mode: true,
+        synchronous_mode: SynchronousMode::Off,
         synchronous_mode_strict: top.flag("synchronous_mode_strict").unwrap_or(false),
-        synchronous_node_count: top
-            .integer("synchronous_node_count", None, 1)
-            .map_or(1, |count| u32::try_from(count).unwrap_or(u32::MAX)),
-        synchronous_cross_site: CrossSite::read(top),
+        synchronous_node_count: 1,
+        synchronous_cross_site: CrossSite::Any,
         maximum_lag_on_syncnode: top
             .integer("maximum_lag_on_syncnode", Some("B"), i64::MIN)
             .unwrap_or(-1),
@@ -201,16 +213,6 @@ fn voters_max(top: &Section) -> Option<usize> {
         top.warn("voters_max", message);
     }
     Some(number)
-}
-
-fn synchronous_mode(top: &Section) -> SynchronousMode {
-    let Some(value) = top.get("synchronous_mode").map(Node::value) else {
-        return SynchronousMode::Off;
-    };
-    SynchronousMode::parse(&value).unwrap_or_else(|| {
-        top.fault("synchronous_mode", "must be on, off or quorum");
-        SynchronousMode::Off
-    })
 }
 
 /// Parses `standby_cluster`, which needs a source of WAL: a host, a port or a restore_command.

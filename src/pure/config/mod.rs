@@ -25,6 +25,7 @@ pub use dynamic::model::{
     SynchronousMode,
 };
 pub use dynamic::overridden::overridden;
+pub use dynamic::safe_defaults::SafeDefaults;
 pub use parse::diagnostics::Fault;
 pub use parse::load::{
     Reading, find_place, load, named_password_files, read_for_client, read_parts, whole,

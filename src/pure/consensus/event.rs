@@ -196,6 +196,7 @@ impl fmt::Display for Summary<'_> {
                 write!(f, "member {id:016x} was unreachable for {silent_s} s and loses its vote")
             }
             DateEvents { at } => write!(f, "membership changed at {at}"),
+            SetDefaults { defaults } => write!(f, "unless they are set, {defaults}"),
             Rollout { change } => write!(f, "rolling restart: {change}"),
             Cutover(change) => write!(f, "cutover: {change}"),
             EndLease { command, .. } => Summary(command).fmt(f),

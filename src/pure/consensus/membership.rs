@@ -137,6 +137,10 @@ impl Membership {
         if ctx.cluster.has_undated_events() && !ctx.wall.is_empty() {
             tools.raft.put(ctx, Command::DateEvents { at: ctx.wall.to_owned() });
         }
+        let leader = ctx.cluster.lease.as_ref().and_then(|it| tools.gossip.recent(ctx, it.holder));
+        if let Some(defaults) = ctx.cluster.defaults_to_record(ctx.voters_max(), leader) {
+            tools.raft.put(ctx, Command::SetDefaults { defaults });
+        }
         if tools.raft.is_busy()
             || carry_out_removal(ctx, tools.raft, tools.gossip, tools.out)
             || remove_replaced_member(ctx, tools)

@@ -25,6 +25,7 @@ use crate::cluster::state::{
     ClusterState, Decision, FailoverRequest, Failsafe, HistoryRow, Initialize, InitializeFailure,
     Lease, Member, Pause, RejectedRemoval, Standby, Status, Sync,
 };
+use crate::config::SafeDefaults;
 use crate::postgres::wal::timeline_history::Switch;
 use crate::shared::Shared;
 
@@ -135,6 +136,8 @@ encoding! {
         without_vote: BTreeSet<RaftId>,
         #[serde(default, skip_serializing_if = "is_default")]
         rollout: Option<Box<RollingRestart>>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        safe_defaults: Option<SafeDefaults>,
     }
 }
 

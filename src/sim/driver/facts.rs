@@ -140,6 +140,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         synchronous_standby_names: cluster.synchronous_standby_names.clone(),
         has_local_commits: ctx.plan.environment.local_commits && !recovers,
         names_are_ours: !cluster.synchronous_standby_names.is_empty(),
+        has_own_standby_names: Some(false),
         slots: cluster.slots.rows(),
         redo_lsn: cluster.slots.redo_lsn,
         ..SqlFacts::default()

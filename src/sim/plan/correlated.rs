@@ -103,6 +103,7 @@ fn random_settings(plan: &mut Plan, rng: &mut Rng, is_standby: bool) {
     if synchronous && plan.seed.is_multiple_of(3) {
         plan.config["synchronous_mode"] = "quorum".into();
     }
+    plan.mostly_use_default_mode();
     if is_standby {
         plan.config["standby_cluster"] = standby_section();
     }

@@ -72,6 +72,7 @@ impl Plan {
         }
         self.config["synchronous_mode_strict"] = strict.into();
         self.config["synchronous_node_count"] = if two { 2 } else { 1 }.into();
+        self.mostly_use_default_mode();
         if self.seed % 11 == 4 {
             self.config["postgresql"]["parameters"]["max_connections"] = 2_000.into();
         }

@@ -1,5 +1,5 @@
 //! Scenarios, which contain a cluster's settings, a sequence of faults and the expected results.
-//! `docs/scenarios.md` describes the file format, and [`Plan::quiet`] has the defaults.
+//! `docs/scenarios.md` describes the file format, and [`Plan::default`] has the defaults.
 mod expectation;
 mod fault_name;
 mod file;

@@ -102,8 +102,11 @@ fn simulated_state(dumped: &Dumped, wal: &Wal) -> ClusterState {
     state.decisions.iter_mut().for_each(|decision| decision.verdicts.clear());
     (state.status.timeline, state.status.optime) = (dumped.timeline, wal.lsn());
     let (limit, scale) = (state.dynamic().maximum_lag_on_failover, lag_scale(dumped));
+    let mode = serde_json::json!(state.dynamic().synchronous_mode);
     if let Some(config) = state.config.as_mut().and_then(|config| config.as_object_mut()) {
         config.insert("maximum_lag_on_failover".into(), (limit / scale).into());
+        // The default can depend on the files of the primary, which are not simulated.
+        config.insert("synchronous_mode".into(), mode);
     }
     state
 }

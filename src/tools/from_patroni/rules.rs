@@ -6,9 +6,9 @@ use serde_json::Value;
 use self::Finding::{Error, Note, Warning};
 use super::api::{Member, Patroni};
 use surus_pure::adoption::{CACHE, differing};
-use surus_pure::config::dynamic::default_ttl::DEFAULT_TTL_S;
+use surus_pure::config::dynamic::default_ttl::{DEFAULT_TTL_S, first_settings};
 use surus_pure::config::value::scalar::{parse_int, python_truth};
-use surus_pure::config::{Config, yaml_value};
+use surus_pure::config::{Config, SynchronousMode, yaml_value};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::Problem;
@@ -83,6 +83,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.extend(scheduled_actions(patroni));
     findings.extend(timings(&patroni.config));
     findings.extend(timeline_check(&patroni.config));
+    findings.extend(replication_mode(&patroni.config));
     findings.push(Note(String::from(
         "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
     )));
@@ -258,6 +259,30 @@ fn timeline_check(live: &Value) -> Option<Finding> {
     let text = "check_timeline is not set, so it changes from Patroni's default of false to true; a \
                 member that has missed a timeline is then not promoted automatically";
     live["check_timeline"].is_null().then(|| Note(text.into()))
+}
+
+/// Announces the defaults of the replication mode that differ from Patroni's.
+fn replication_mode(live: &Value) -> Vec<Finding> {
+    let dynamic = first_settings(Some(live));
+    let (is_quorum, is_on) = (
+        dynamic.synchronous_mode == SynchronousMode::Quorum,
+        dynamic.synchronous_mode != SynchronousMode::Off,
+    );
+    let changes = [
+        (
+            "synchronous_mode",
+            is_quorum,
+            "off to quorum, unless the primary has its own synchronous_standby_names; commits then \
+             wait for a replica, and replicas pass the check /quorum instead of /async",
+        ),
+        ("synchronous_node_count", is_quorum, "1 to 2 if there are five voters and four servers"),
+        ("synchronous_cross_site", is_on, "any to prefer_remote if the servers have several sites"),
+    ];
+    let applying = changes.into_iter().filter(|(key, applies, _)| *applies && live[key].is_null());
+    let note = |(key, _, change)| {
+        Note(format!("{key} is not set, so it changes from Patroni's default of {change}"))
+    };
+    applying.map(note).collect()
 }
 
 fn steps(patroni: &Patroni) -> Vec<Finding> {

@@ -115,7 +115,6 @@ bootstrap:
     - auth-local: peer
     - auth-host: scram-sha-256
   dcs:
-    synchronous_mode: off  # with `quorum`, a failover loses no acknowledged commit
     postgresql:
       use_pg_rewind: true
       pg_hba:

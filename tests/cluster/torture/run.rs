@@ -53,7 +53,7 @@ pub struct Settings {
 impl Settings {
     /// Parses text such as `minutes=10 mode=sync nodes=5 seed=7`. Omitted keys use defaults.
     pub fn parse(text: &str) -> Result<Settings, String> {
-        let mode = SynchronousMode::Off;
+        let mode = SynchronousMode::Quorum;
         let mut settings =
             Settings { seconds: 60, nodes: 3, mode, seed: 1, sessions: 0, has_archive: false };
         for item in text.split_whitespace() {
@@ -99,7 +99,8 @@ impl Settings {
 
     fn spec(&self) -> Spec {
         let synchronous_mode = match self.mode {
-            SynchronousMode::Quorum => json!("quorum"),
+            // The default mode also has the default number of standbys.
+            SynchronousMode::Quorum => json!(null),
             mode => json!(mode == SynchronousMode::On),
         };
         let dcs = json!({
@@ -458,7 +459,7 @@ fn each_mode_selects_matching_config_and_checker_rules() {
     for (item, config_value, checker_mode) in [
         ("async", json!(false), Mode::Async { lag_max: LAG_MAX }),
         ("sync", json!(true), Mode::Sync),
-        ("quorum", json!("quorum"), Mode::Sync),
+        ("quorum", json!(null), Mode::Sync),
     ] {
         let settings = Settings::parse(&format!("mode={item}")).expect("a valid mode");
         assert_eq!(settings.spec().file["bootstrap"]["dcs"]["synchronous_mode"], config_value);

@@ -233,6 +233,8 @@ fn dynamic() -> Dynamic {
         primary_start_timeout_ms: 300_000,
         primary_stop_timeout_ms: 0,
         primary_suspend_timeout_ms: 30_000,
+        safe_defaults: false,
+        has_default_mode: false,
         synchronous_mode: SynchronousMode::Off,
         synchronous_mode_strict: false,
         synchronous_node_count: 1,

@@ -105,6 +105,10 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
             held_wal::reduce_to_position(context, sql).await;
             mark_stalled_standbys(context, sql);
             sql.names_are_ours = ours;
+            // The files are not read again after the operator has removed the names from them.
+            let may_have = ours || !sql.synchronous_standby_names.is_empty();
+            let in_files = context.seen.borrow().settings.has_own_standby_names;
+            sql.has_own_standby_names = in_files.map(|it| it && may_have);
             sql.names_from_the_start =
                 context.seen.borrow().server.names_unchanged_since_promotion(sql);
         }

@@ -301,6 +301,8 @@ pub struct SettingsState {
     pub loaded: String,
     /// Settings that a standby must raise above the configured value: (name, configured, raised).
     pub raised: Vec<(String, String, String)>,
+    /// Whether the operator's files set `synchronous_standby_names`, as of the last rendering.
+    pub has_own_standby_names: Option<bool>,
     /// True if the last written files keep the restore_command of a formerly followed site.
     pub keeps_left_archive: bool,
     /// The desired `synchronized_standby_slots` of this leader; `None` if no consumer waits for a

@@ -9,6 +9,7 @@ use super::diagnosis::Diagnosis;
 use super::is_default;
 use crate::cluster::facts::BuildProgress;
 use crate::cluster::progress::StepReport;
+use crate::config::SafeDefaults;
 use crate::config::{HostPort, Tags};
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -142,6 +143,9 @@ pub struct Extension {
     pub no_synchronous: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub no_synchronous_remedy: Option<String>,
+    /// The values of the replication keys that the dynamic configuration does not set.
+    #[serde(skip_serializing_if = "is_default")]
+    pub defaults: Option<SafeDefaults>,
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
     #[serde(skip_serializing_if = "is_default")]

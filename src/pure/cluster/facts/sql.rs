@@ -91,6 +91,10 @@ pub struct SqlFacts {
     /// True if Surus set `synchronous_standby_names`, false if the operator did.
     #[serde(default)]
     pub names_are_ours: bool,
+    /// Whether the operator has set `synchronous_standby_names` on this server, even if Surus
+    /// overrides it. `None` until the daemon has read the files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_own_standby_names: Option<bool>,
     /// The end of a primary's WAL when it was first observed with the current
     /// `synchronous_standby_names`. A standby that has flushed up to this LSN has all earlier
     /// acknowledged commits. Filled in by the consensus layer.

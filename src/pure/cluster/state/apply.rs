@@ -81,6 +81,7 @@ impl ClusterState {
             Command::NobodyEligible { decision } => self.nobody_eligible(decision),
             Command::SetConfig { value, expected } => self.set_config(index, value, expected),
             Command::PatchConfig { patch } => self.patch_config(index, patch),
+            Command::SetDefaults { defaults } => self.set_defaults(index, defaults),
             Command::SetFailover { request } => self.set_failover(request),
             Command::SwitchToSite { request, site } => self.switch_to_site(request, site),
             Command::SetDrainedSwitchover { request, site } => {

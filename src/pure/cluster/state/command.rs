@@ -18,6 +18,7 @@ use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::membership::tokens::IssuedToken;
 use crate::cluster::state::rollout::Change;
 use crate::cluster::{RaftId, cutover};
+use crate::config::SafeDefaults;
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::Problem;
 
@@ -241,6 +242,8 @@ pub enum Command {
         /// Wall-clock time in ISO 8601.
         at: String,
     },
+    /// The arbiter records the values of the keys that the configuration does not set.
+    SetDefaults { defaults: SafeDefaults },
     /// Starts, advances or ends a rolling restart.
     Rollout { change: Change },
     /// The operator requests the promotion of a standby cluster.

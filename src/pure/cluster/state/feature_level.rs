@@ -10,6 +10,8 @@ use crate::problem::{Problem, problem};
 const FIRST: Version = [0, 1, 0];
 /// The first version that can read a synchronous set with local commits.
 pub(crate) const LOCAL_COMMITS: Version = [0, 11, 0];
+/// The first version that can read the recorded defaults.
+const SAFE_DEFAULTS: Version = [0, 11, 0];
 
 impl Command {
     /// Returns the oldest supported version that can read this command. If the command sets a
@@ -19,6 +21,7 @@ impl Command {
             Command::SetSync { sync: Some(sync), .. } if sync.records_local_commits() => {
                 LOCAL_COMMITS
             }
+            Command::SetDefaults { .. } => SAFE_DEFAULTS,
             Command::AddHistory { .. }
             | Command::ClearFailover { .. }
             | Command::Cutover(_)
@@ -125,6 +128,7 @@ impl ClusterState {
             (self.cutover.is_some(), [0, 5, 0]),
             (self.cutover_history.is_some(), [0, 6, 0]),
             (self.lease_end.is_some(), [0, 7, 0]),
+            (self.safe_defaults.is_some(), SAFE_DEFAULTS),
             (self.sync.as_ref().is_some_and(Sync::records_local_commits), LOCAL_COMMITS),
         ];
         let versions = parts.into_iter().filter_map(|(is_set, since)| is_set.then_some(since));

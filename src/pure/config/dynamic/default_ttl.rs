@@ -5,7 +5,7 @@
 //! therefore written into the configuration when a cluster is created or the key is removed.
 use serde_json::{Value, json};
 
-use crate::config::Dynamic;
+use crate::config::{Dynamic, SafeDefaults};
 
 /// The default `ttl` in seconds.
 pub const DEFAULT_TTL_S: u64 = 10;
@@ -23,7 +23,8 @@ pub fn with_default_ttl(config: &Value) -> Value {
 
 /// Returns the settings of a cluster that is created from `config`.
 pub fn first_settings(config: Option<&Value>) -> Dynamic {
-    Dynamic::from_value(Some(&with_default_ttl(config.unwrap_or(&Value::Null))))
+    let config = with_default_ttl(config.unwrap_or(&Value::Null));
+    Dynamic::with_defaults(Some(&config), Some(SafeDefaults::FIRST))
 }
 
 /// Returns the configuration to store if `next` replaces `current`. A cluster that has never set

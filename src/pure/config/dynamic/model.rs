@@ -34,6 +34,12 @@ pub struct Dynamic {
     pub primary_stop_timeout_ms: u64,
     /// The longest time for which the guard suspends the primary. Zero means that it never does.
     pub primary_suspend_timeout_ms: u64,
+    /// Whether the cluster has recorded its defaults, which requires 0.11.0 on every member.
+    #[serde(skip)]
+    pub safe_defaults: bool,
+    /// True if the configuration does not set `synchronous_mode`.
+    #[serde(skip)]
+    pub has_default_mode: bool,
     /// Whether commits wait for all synchronous standbys, or for any `synchronous_node_count`.
     pub synchronous_mode: SynchronousMode,
     /// Whether commits block while no synchronous standby is available.

@@ -1,13 +1,13 @@
 //! Parses the node's `site` and the cluster's `synchronous_cross_site`.
 use std::fmt;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::tags::Tags;
 use crate::config::parse::reader::Section;
 
 /// Patroni's `synchronous_cross_site`: the sites from which synchronous standbys are chosen.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CrossSite {
     #[default]
@@ -47,9 +47,9 @@ impl CrossSite {
         VALUES.iter().find(|(name, _)| name.eq_ignore_ascii_case(word)).map(|(_, value)| *value)
     }
 
-    pub(crate) fn read(top: &Section) -> CrossSite {
+    pub(crate) fn read(top: &Section) -> Option<CrossSite> {
         let word = top.word("synchronous_cross_site", &VALUES.map(|(name, _)| name));
-        word.as_deref().and_then(CrossSite::parse).unwrap_or_default()
+        word.as_deref().and_then(CrossSite::parse)
     }
 }
 

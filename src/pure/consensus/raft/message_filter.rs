@@ -108,6 +108,7 @@ fn is_arbiter_only(command: &Command) -> bool {
         // Otherwise a member that is being removed could cancel its removal.
         KeepMember { .. } | NoteDeadVoter { .. } | DateEvents { .. } => true,
         Grant { .. } | LeaseOver { .. } | NobodyEligible { .. } => true,
+        Command::SetDefaults { .. } => true,
         Command::EndLease { command, .. } => !matches!(**command, Command::Release { .. }),
         _ => false,
     }

@@ -65,6 +65,14 @@ pub fn overrides(
     found.collect()
 }
 
+/// Returns true if the operator's value of `synchronous_standby_names` names a standby.
+pub fn has_own_standby_names(settings: &PostgresSettings, files: &[Setting]) -> bool {
+    let last = files.iter().rfind(|it| it.name == SYNC_NAMES);
+    let given = settings.parameter(SYNC_NAMES).and_then(|it| parameter_text(SYNC_NAMES, it));
+    let given = given.filter(|_| !last.is_some_and(|it| it.is_auto));
+    given.as_ref().or(last.map(|it| &it.value)).is_some_and(|names| !names.trim().is_empty())
+}
+
 /// Returns the operator's value and its place. Returns `None` if there is no value, if Surus cannot
 /// override it, or if the configuration's parser has already reported it.
 fn operators_value(
