@@ -6,7 +6,7 @@ source: conformance SL-3, SL-9, SL-41
 cluster:
   seed: 31
   nodes: 5
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, slots: {archive: {type: physical}}}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, slots: {archive: {type: physical}}}
   heal_at: 90000
 story:
   - {at_ms: 46000, expect: {leader: some, slots: 5}}

@@ -3,7 +3,7 @@ scenario: >-
   the abandoned timeline does not prevent the election after a second power failure.
 source: promise P7
 cluster:
-  config: {ttl: 3, loop_wait: 1, maximum_lag_on_failover: 960, primary_start_timeout: 5}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, maximum_lag_on_failover: 960, primary_start_timeout: 5}
   heal_at: 90000
 story:
   - {at_ms: 15000, expect: {leader: n0}}

@@ -3,7 +3,7 @@ scenario: >-
   that has all WAL replaces the candidate and becomes the leader.
 source: conformance SW-8, PA-39
 # The shutdown starts about one second after the request.
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 80000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -2,7 +2,7 @@ scenario: >-
   A switchover is requested, and the candidate is partitioned from the leader immediately afterward.
   The lease is handed over only to a member that has all WAL.
 source: conformance SW-8
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -3,7 +3,7 @@ scenario: >-
   remaining WAL. After a few seconds, another member or the old leader becomes the leader.
 source: conformance SW-4, SW-8
 # The shutdown starts about one second after the request.
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 60000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

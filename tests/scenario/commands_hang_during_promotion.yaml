@@ -3,7 +3,7 @@ scenario: >-
   standby. The new leader is restarted without each command in turn.
 source: tests/postgres/hanging_commands.rs
 # The commands still hang after the other faults have ended, so no promotion can avoid them.
-cluster: {seed: 5, nodes: 3, heal_at: 50000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, seed: 5, nodes: 3, heal_at: 50000}
 story:
   - {at_ms: 14900, expect: {leader: n0}}
   - {at_ms: 15000, fault: {hang_restore_command: {target: n1, ms: 300000}}}

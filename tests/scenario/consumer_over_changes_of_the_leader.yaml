@@ -6,6 +6,7 @@ cluster:
   seed: 21
   has_consumer: true
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

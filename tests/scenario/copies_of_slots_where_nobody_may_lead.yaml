@@ -7,6 +7,7 @@ cluster:
   seed: 23
   has_consumer: true
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

@@ -4,7 +4,7 @@ scenario: >-
 source: found by random scenarios; rewritten
 # The data directory cannot be emptied while the earlier copy's server is running, so that server is
 # stopped first. n1 receives no WAL from just before the copy, and later becomes the leader.
-cluster: {seed: 747, copy_ms_max: 200, start_ms_max: 6000, write_ms_max: 30, heal_at: 60000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, seed: 747, copy_ms_max: 200, start_ms_max: 6000, write_ms_max: 30, heal_at: 60000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}

@@ -6,7 +6,7 @@ source: found by the simulator, seed 54653
 # lease never relies on that lease again.
 cluster:
   seed: 54653
-  config: {ttl: 30, loop_wait: 1, retry_timeout: 1}
+  config: {synchronous_mode: false, ttl: 30, loop_wait: 1, retry_timeout: 1}
   methods: [pitr]
   ppm: [4900, 4900, 4900]
   link_profile: {delay_min: 1, delay_max: 43, lost: 19, doubled: 16, late: 26}

@@ -5,7 +5,7 @@ scenario: >-
 source: unreplicated WAL on the parent timeline was counted again
 cluster:
   seed: 11
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}
   write_ms_max: 60
   pre_promote: true
   heal_at: 40000

@@ -4,7 +4,7 @@ source: promise P10
 cluster:
   seed: 1
   nodes: 5
-  config: {ttl: 10}
+  config: {synchronous_mode: false, ttl: 10}
 story:
 - {at_ms: 20000, fault: {stick_disk: {target: arbiter, ms: 100000}}}
 - {at_ms: 20500, fault: {stop: {target: n2, ms: 5000}}}

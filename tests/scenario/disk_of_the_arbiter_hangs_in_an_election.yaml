@@ -3,7 +3,7 @@ scenario: >-
 source: promise P10
 cluster:
   seed: 2
-  config: {ttl: 30}
+  config: {synchronous_mode: false, ttl: 30}
   witnesses: 2
   flush_ms_max: 600
 story:

@@ -2,7 +2,7 @@ scenario: >-
   A leader's daemon is frozen until the guard has stopped PostgreSQL, and then remains the leader.
   During a later pause, PostgreSQL exits and stays down, because this time the node did not stop it.
 source: surus sim --seed 1501494 --clustered; conformance PA-6, PA-36
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

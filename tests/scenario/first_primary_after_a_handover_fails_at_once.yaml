@@ -4,6 +4,7 @@ cluster:
   seed: 10000196756
   nodes: 3
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

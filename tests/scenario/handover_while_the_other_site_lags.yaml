@@ -6,6 +6,7 @@ cluster:
   seed: 4
   write_ms_max: 30
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

@@ -6,7 +6,7 @@ source: >-
   grant
 # n1 lacks three seconds of commits. It is not eligible before the arbiter's disk hangs, nor under
 # the limit that applies afterward.
-cluster: {seed: 1101235, write_ms_max: 30, heal_at: 60000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, seed: 1101235, write_ms_max: 30, heal_at: 60000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}

@@ -5,6 +5,7 @@ source: promise P1
 cluster:
   seed: 10000191548
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

@@ -2,7 +2,7 @@ scenario: >-
   The leader is partitioned from the witnesses and continues on the failsafe promise of the other
   server. That server's daemon restarts and still keeps the promise.
 source: conformance FS-24
-cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 60000, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
+cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 60000, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:
   - {at_ms: 20000, expect: {leader: some}}
   - {at_ms: 20001, fault: {cut_one_way: {from: 0, to: 2, ms: 15000}}}

@@ -3,7 +3,7 @@ scenario: >-
   it because they cannot reach the leader. The server waits for the longest time that it may have
   promised.
 source: conformance FS-24
-cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 80000, config: {ttl: 10, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
+cluster: {seed: 5, nodes: 5, witnesses: 3, heal_at: 80000, config: {synchronous_mode: false, ttl: 10, loop_wait: 1, retry_timeout: 1, failsafe_mode: true}}
 story:
   - {at_ms: 20000, expect: {leader: n0}}
   - {at_ms: 20001, fault: {cut_one_way: {from: 0, to: 2, ms: 45000}}}

@@ -3,7 +3,7 @@ scenario: >-
   operator makes one of them the leader, and it fails soon after the pause. The other standby has
   the same timeline ID but none of the commits that this leader acknowledged.
 source: found by searching for other causes of the data loss in seed 1797978735821
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 5000}, heal_at: 75000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 5000}, heal_at: 75000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

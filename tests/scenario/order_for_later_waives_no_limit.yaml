@@ -6,7 +6,7 @@ source: >-
   scheduled switchovers
 cluster:
   seed: 241
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}
   start_ms_max: 3000
   copy_ms_max: 4000
   heal_at: 23438

@@ -5,6 +5,7 @@ cluster:
   seed: 4
   nodes: 3
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

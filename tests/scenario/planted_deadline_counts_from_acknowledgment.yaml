@@ -4,7 +4,7 @@ scenario: >-
 source: scripts/mutations and tests/faults/lease.toml
 cluster:
   seed: 1
-  config: {ttl: 30, loop_wait: 1, retry_timeout: 1}
+  config: {synchronous_mode: false, ttl: 30, loop_wait: 1, retry_timeout: 1}
   link_profile: {delay_min: 60, delay_max: 80, lost: 0, doubled: 0, late: 0}
   heal_at: 65000
 story:

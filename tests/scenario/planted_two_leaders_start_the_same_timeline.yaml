@@ -4,6 +4,7 @@ cluster:
   seed: 1798516599003
   nodes: 3
   config:
+    synchronous_mode: false
     ttl: 10
     loop_wait: 1
     retry_timeout: 1

@@ -6,7 +6,7 @@ source: >-
   was in use
 # Two copies are made initially and one at the operator's request. The last copy is started as soon
 # as the port is free.
-cluster: {seed: 31, nodes: 3, heal_at: 90000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, seed: 31, nodes: 3, heal_at: 90000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}

@@ -4,7 +4,7 @@ scenario: >-
 source: promise P2
 cluster:
   witnesses: 1
-  config: {ttl: 3, loop_wait: 1, maximum_lag_on_failover: 960, primary_start_timeout: 5}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, maximum_lag_on_failover: 960, primary_start_timeout: 5}
   heal_at: 90000
 story:
   - {at_ms: 15000, expect: {leader: n0}}

@@ -3,7 +3,7 @@ scenario: >-
   before any member learns of its timeline, and becomes a standby again after the pause. The leader
   elected at that moment starts a different timeline, so that the two can be distinguished.
 source: surus sim --seed 216 --nodes 3; conformance PA-54
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -3,7 +3,7 @@ scenario: >-
   other member is eligible. The server, now a standby again, is elected because it had replicated
   enough WAL.
 source: found by analyzing which members remain when a failure follows a pause
-cluster: {seed: 22, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
+cluster: {seed: 22, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

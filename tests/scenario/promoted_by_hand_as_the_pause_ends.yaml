@@ -4,7 +4,7 @@ scenario: >-
   both servers become standbys. One later becomes the leader. The other does not mistake its own
   commits for part of that leader's history.
 source: surus sim --seed 1797976104931
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -3,7 +3,7 @@ scenario: >-
   own timeline. The leader fails soon after the pause, and the other standby lags. There is no
   leader until the old leader returns.
 source: found by analyzing what a second primary can do after a pause
-cluster: {seed: 22, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}, heal_at: 55000}
+cluster: {seed: 22, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -2,7 +2,7 @@ scenario: >-
   During a pause, an operator promotes a standby manually, and its daemon is restarted. The server
   is left unchanged until the pause ends, and then follows the leader.
 source: conformance PA-46, PA-54
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 55000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

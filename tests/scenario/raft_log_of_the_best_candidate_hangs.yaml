@@ -3,7 +3,7 @@ source: promise P7
 cluster:
   seed: 1
   nodes: 5
-  config: {ttl: 10}
+  config: {synchronous_mode: false, ttl: 10}
 story:
 - {at_ms: 20000, expect: {leader: n0}}
 - {at_ms: 20100, fault: {stall_streams: {ms: 4000}}}

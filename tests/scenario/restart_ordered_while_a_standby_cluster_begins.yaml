@@ -5,7 +5,7 @@ scenario: >-
 source: a mutation (a restart takes the role from the last SQL result)
 # Any of the three nodes may initialize the cluster. The request waits until then, and is handled
 # before the guard is disarmed.
-cluster: {seed: 44, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, look_ms_max: 4000, operation_ms_max: 200, heal_at: 40000}
+cluster: {seed: 44, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, look_ms_max: 4000, operation_ms_max: 200, heal_at: 40000}
 story:
   - {at_ms: 3000, fault: {restart: {target: n0}}}
   - {at_ms: 3000, fault: {restart: {target: n1}}}

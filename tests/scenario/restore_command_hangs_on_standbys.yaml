@@ -4,7 +4,7 @@ scenario: >-
 source: zalando/spilo#723, wal-g/wal-g#1198
 # A run of the command that hangs never returns. With this seed, the run continues until the cluster
 # has settled.
-cluster: {seed: 8, nodes: 3, heal_at: 40000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, seed: 8, nodes: 3, heal_at: 40000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}

@@ -4,7 +4,7 @@ scenario: >-
 source: a mutation (a server that has not reached consistency waits forever)
 # The rewound server accepts no connections until the leader returns. Its port is in use until the
 # lease has expired, because it would otherwise start as a standby of the leader.
-cluster: {seed: 7, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, write_ms_max: 20, heal_at: 50000}
+cluster: {seed: 7, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, write_ms_max: 20, heal_at: 50000}
 story:
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}
   - {at_ms: 12000, fault: {stall_streams: {ms: 1500}}}

@@ -5,7 +5,7 @@ scenario: >-
   other members.
 source: found by searching for other causes of the data loss in seed 1797978735821
 # The setup is the same as in second_primary_on_the_leaders_timeline.yaml.
-cluster: {adopts: running, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
+cluster: {adopts: running, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 12000, fault: {tag: {target: n2, tag: nofailover}}}
   - {at_ms: 13900, expect: {leader: n0, well: true}}

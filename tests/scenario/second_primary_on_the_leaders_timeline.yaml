@@ -4,7 +4,7 @@ scenario: >-
   other server is not mistaken for a member that has the leader's commits.
 source: surus sim --seed 1797978735821 --nodes 3
 # The leader ran on adopted data and has not started the timeline reserved with its lease.
-cluster: {adopts: running, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
+cluster: {adopts: running, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 12000, fault: {tag: {target: n2, tag: nofailover}}}
   - {at_ms: 13900, expect: {leader: n0, well: true}}

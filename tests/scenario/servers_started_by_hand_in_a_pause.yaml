@@ -3,7 +3,7 @@ scenario: >-
   manually. The leader keeps its role and performs a requested switchover while the cluster is still
   paused.
 source: conformance PA-14, PA-47
-cluster: {seed: 21, config: {ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
+cluster: {seed: 21, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}, heal_at: 65000}
 story:
   - {at_ms: 1, fault: {tag: {target: n0, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}

@@ -5,7 +5,7 @@ source: conformance SL-6
 cluster:
   seed: 22
   has_consumer: true
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1}
   heal_at: 200000
 story:
   - {at_ms: 20000, expect: {leader: n0, consumer_begins: 1}}

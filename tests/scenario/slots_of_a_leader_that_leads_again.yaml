@@ -8,6 +8,7 @@ cluster:
   witnesses: 2
   has_consumer: true
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

@@ -4,7 +4,7 @@ scenario: >-
 source: conformance PR-11
 cluster:
   seed: 77
-  config: {ttl: 5, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960, primary_start_timeout: 1}
+  config: {synchronous_mode: false, ttl: 5, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960, primary_start_timeout: 1}
   start_ms_max: 9000
   heal_at: 40000
 story:

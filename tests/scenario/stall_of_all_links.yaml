@@ -2,7 +2,7 @@ scenario: >-
   All links fail for the default `primary_suspend_timeout`. The guard suspends the primary and resumes
   it, so the server is never started again. When a suspension outlasts the limit, the guard stops it.
 source: promise P8
-cluster: {seed: 81, config: {ttl: 10}, heal_at: 135000}
+cluster: {seed: 81, config: {synchronous_mode: false, ttl: 10}, heal_at: 135000}
 story:
   - {at_ms: 29990, expect: {leader: some, well: true, promotions: 1}}
   - {at_ms: 30000, fault: {isolate: {target: n0, ms: 30000}}}

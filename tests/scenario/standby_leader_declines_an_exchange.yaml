@@ -3,7 +3,7 @@ scenario: >-
 source: a mutation (an interrupted standby leader does not start PostgreSQL)
 # Before starting PostgreSQL, the leader waits for the remote site, which is not responding. The
 # server would stay stopped if the leader assumed that it was running.
-cluster: {seed: 2130, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 40000}
+cluster: {seed: 2130, config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 40000}
 story:
   - {at_ms: 1, fault: {tag: {target: n1, tag: nofailover}}}
   - {at_ms: 1, fault: {tag: {target: n2, tag: nofailover}}}

@@ -5,7 +5,7 @@ source: conformance SL-5, SL-43
 cluster:
   seed: 4
   nodes: 4
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, member_slots_ttl: 8}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, member_slots_ttl: 8}
   heal_at: 75000
 story:
   - {at_ms: 20000, expect: {leader: some, slots: 3}}

@@ -4,7 +4,7 @@ source: found by the simulator
 # A connection can outlive the host at its other end, so a voter is counted as remaining only if it
 # has responded recently. Otherwise the last of three nodes would be left with a voter that never
 # returns, and could never reach a majority again.
-cluster: {seed: 35473, nodes: 3, config: {ttl: 5, loop_wait: 1, retry_timeout: 1}, stream_ms_max: 1500, copy_ms_max: 500, use_pg_rewind: false, heal_at: 19997}
+cluster: {seed: 35473, nodes: 3, config: {synchronous_mode: false, ttl: 5, loop_wait: 1, retry_timeout: 1}, stream_ms_max: 1500, copy_ms_max: 500, use_pg_rewind: false, heal_at: 19997}
 story:
   - {at_ms: 11095, fault: {isolate: {target: n1, ms: 3326}}}
   - {at_ms: 12000, fault: {replace: {target: n1, ms: 3407}}}

@@ -3,7 +3,7 @@ scenario: >-
   device is closed. The leader keeps its role, and its guard stops PostgreSQL when it is
   partitioned.
 source: conformance WD-1, WD-10
-cluster: {seed: 19, watchdog: true, config: {ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 100000}
+cluster: {seed: 19, watchdog: true, config: {synchronous_mode: false, ttl: 30, loop_wait: 1, retry_timeout: 1}, heal_at: 100000}
 story:
   - {at_ms: 20000, expect: {leader: some, promotions: 1}}
   - {at_ms: 30000, fault: {patch: {ttl: 5}}}

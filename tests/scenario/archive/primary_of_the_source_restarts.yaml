@@ -1,6 +1,7 @@
 scenario: the source's primary is down for 15 s, and no slot is left on its replica
 cluster:
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

@@ -1,6 +1,6 @@
 scenario: no replica can stream, but the archive keeps them close enough to take over
 cluster:
-  config: {ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 4800}
+  config: {synchronous_mode: false, ttl: 3, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 4800}
 environment:
   archive: {}
 story:

@@ -1,6 +1,7 @@
 scenario: the source is a standby cluster, and this cluster streams through the slot on its leader
 cluster:
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

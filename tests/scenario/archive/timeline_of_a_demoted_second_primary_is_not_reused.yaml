@@ -2,7 +2,7 @@ scenario: >-
   A manually promoted standby archives timeline 2 and is demoted. The daemons of both voters restart.
   The next promotion cannot read the archive, and must still avoid timeline 2.
 source: a rewind removes a timeline from the members, but not from the archive
-cluster: {config: {ttl: 10, loop_wait: 1, retry_timeout: 1}}
+cluster: {config: {synchronous_mode: false, ttl: 10, loop_wait: 1, retry_timeout: 1}}
 environment:
   archive: {fails_ms: [58000, 70000]}
 story:

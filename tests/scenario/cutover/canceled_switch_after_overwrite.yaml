@@ -1,6 +1,6 @@
 scenario: A switch is canceled after the release of data that has overwritten the replica.
 source: tests/faults/cutover.toml
-cluster: {nodes: 3, seed: 7, heal_at: 30000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, nodes: 3, seed: 7, heal_at: 30000}
 cutovers:
   - {at_ms: 10000, request: overwrite}
   - {at_ms: 10000, request: cancel_switch}

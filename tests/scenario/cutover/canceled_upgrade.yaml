@@ -1,6 +1,6 @@
 scenario: An upgrade is canceled while pg_upgrade runs, and the old version starts again.
 source: tests/faults/cutover.toml
-cluster: {nodes: 3, seed: 7, heal_at: 30000}
+cluster: {config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: false}, nodes: 3, seed: 7, heal_at: 30000}
 cutovers:
   - {at_ms: 10000, request: upgrade}
   - {at_ms: 11500, request: cancel}

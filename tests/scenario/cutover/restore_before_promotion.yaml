@@ -2,7 +2,7 @@ scenario: A restore begins after a grant and before the new leader starts its ti
 source: promise P4
 cluster:
   nodes: 5
-  config: {ttl: 10, loop_wait: 1, retry_timeout: 1}
+  config: {synchronous_mode: false, ttl: 10, loop_wait: 1, retry_timeout: 1}
 story:
   - {at_ms: 21000, fault: {power_cut: {target: leader, ms: 20000}}}
   # The successor cannot store its grant until the restore has reserved the next timeline.

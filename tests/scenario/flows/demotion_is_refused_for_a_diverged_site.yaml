@@ -4,6 +4,7 @@ scenario: >-
 source: promise P11
 cluster:
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

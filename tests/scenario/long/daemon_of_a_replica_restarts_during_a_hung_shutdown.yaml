@@ -1,6 +1,6 @@
 scenario: The daemon of a replica is killed during a shutdown that hangs. The next daemon ends that shutdown.
 source: promise P5
-cluster: {config: {ttl: 30, loop_wait: 1}, heal_at: 100000}
+cluster: {config: {synchronous_mode: false, ttl: 30, loop_wait: 1}, heal_at: 100000}
 story:
   - {at_ms: 15000, expect: {leader: n0}}
   - {at_ms: 16000, fault: {stop: {target: n1, ms: 4000}}}

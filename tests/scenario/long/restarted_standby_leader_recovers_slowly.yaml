@@ -5,6 +5,7 @@ source: promise P9
 cluster:
   heal_at: 16000
   config:
+    synchronous_mode: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1

@@ -4,7 +4,7 @@ scenario: >-
 source: promise P4
 cluster:
   witnesses: 1
-  config: {ttl: 10, loop_wait: 1, retry_timeout: 1}
+  config: {synchronous_mode: false, ttl: 10, loop_wait: 1, retry_timeout: 1}
 revert: {target: leader, snapshot_ms: 16000, at_ms: 50000, ms: 500, data_only: true}
 story:
   - {at_ms: 19000, expect: {leader: n0}}

@@ -6,7 +6,7 @@ cluster:
   seed: 7
   heal_at: 70000
   adopts: running
-  config: {ttl: 5, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}
+  config: {synchronous_mode: false, ttl: 5, loop_wait: 1, retry_timeout: 1, maximum_lag_on_failover: 960}
 long_steps:
   - at_ms: 30000
     step: shutdown

@@ -4,7 +4,7 @@ cluster:
   seed: 7
   heal_at: 70000
   adopts: running
-  config: {ttl: 5, loop_wait: 1, retry_timeout: 1}
+  config: {synchronous_mode: false, ttl: 5, loop_wait: 1, retry_timeout: 1}
 environment:
   slow_receiver: {node: 2, at_ms: 12000, ms: 55000}
 story:
