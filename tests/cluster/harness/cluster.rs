@@ -43,6 +43,12 @@ impl Spec {
     pub fn steady() -> Spec {
         Spec { ttl_s: 20, ..Spec::default() }
     }
+
+    /// Returns the same spec with the default replication mode instead of asynchronous replication.
+    pub fn in_default_mode(mut self) -> Spec {
+        merge(&mut self.file, &json!({"bootstrap": {"dcs": {"synchronous_mode": null}}}));
+        self
+    }
 }
 
 pub struct Cluster {
@@ -189,6 +195,8 @@ impl Cluster {
                 "dcs": {
                     "ttl": spec.ttl_s, "loop_wait": 1, "retry_timeout": 1,
                     "maximum_lag_on_failover": 100_000_000,
+                    // Many tests write while they hold back the replicas.
+                    "synchronous_mode": std::env::var_os("SURUS_TRY").is_none().then_some(false),
                     "postgresql": {
                         "use_pg_rewind": spec.use_pg_rewind,
                         "use_slots": true,

@@ -1,4 +1,5 @@
 //! Tests of streaming replication, slots, timelines and standby clusters.
+pub(crate) mod defaults;
 mod handover;
 pub(crate) mod logical_slots;
 pub(crate) mod positions;

@@ -2,6 +2,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use serde_json::json;
+use surus_pure::config::yaml_value;
+
 use super::Release;
 use crate::harness::cluster::{Cluster, Node, Spec};
 use crate::release::run;
@@ -103,6 +106,23 @@ fn commands_without_a_cluster_keep_their_exit_codes() {
     }
 }
 
+/// Applies the upgrade step for a scenario that relies on asynchronous replication to a copy of
+/// `file` in `dir`, and returns the path of that copy.
+fn with_mode(file: &str, dir: &Path) -> String {
+    let text = std::fs::read_to_string(file).expect("the scenario is readable");
+    let mut scenario = yaml_value(&text).expect("the scenario is YAML");
+    let config = &mut scenario["cluster"]["config"];
+    if config.is_null() {
+        *config = json!({"ttl": 3, "loop_wait": 1, "retry_timeout": 1});
+    }
+    if config["synchronous_mode"].is_null() {
+        config["synchronous_mode"] = false.into();
+    }
+    let copy = dir.join("scenario.yaml");
+    std::fs::write(&copy, scenario.to_string()).expect("written");
+    copy.display().to_string()
+}
+
 #[test]
 fn charts_and_scenarios_are_still_accepted() {
     let Some(release) = Release::from_environment() else { return };
@@ -112,7 +132,9 @@ fn charts_and_scenarios_are_still_accepted() {
         (release.files("tests/scenario", ".yaml"), ["sim", "--scenario"]),
     ] {
         for file in files {
-            let check = |program: &Path| run(program, dir.path(), &[command[0], command[1], &file]);
+            let used =
+                if command[0] == "sim" { with_mode(&file, dir.path()) } else { file.clone() };
+            let check = |program: &Path| run(program, dir.path(), &[command[0], command[1], &used]);
             let now = check(&Node::program());
             if now.code != Some(0) && check(&release.program).code == Some(0) {
                 breaks.push((file, now));

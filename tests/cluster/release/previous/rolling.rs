@@ -15,6 +15,7 @@ use crate::harness::cluster::{Cluster, Node, wait_until};
 use crate::harness::http;
 use crate::prerequisite::{has_ptrace, has_root};
 use crate::release::{run, run_on, start_with_program, switch_to};
+use crate::replication::defaults::wait_for_quorum_standbys;
 
 /// Follows docs/upgrades.md, except that one replica is upgraded last. Each version thereby runs
 /// under a leader of the other version.
@@ -49,6 +50,28 @@ fn rolling_upgrade_under_load_loses_no_writes() {
     assert_eq!(write_log.overlap_ms(), 0, "two concurrent writers");
     cluster.wait_rows_on_all_nodes(&write_log.acked());
     cluster.wait_same_rows();
+}
+
+/// A member of the release does not know the new defaults, and would stop at their entry.
+#[test]
+fn defaults_change_after_the_last_upgrade() {
+    let Some(release) = Release::from_environment() else { return };
+    let Some(mut cluster) = Cluster::plan(spec(3, json!({})).in_default_mode()) else { return };
+    start_with_program(&mut cluster, &release.program, &[0, 1, 2]);
+    let leader = cluster.wait_settled(120);
+    cluster.make_table();
+    let writers = cluster.writers();
+    for k in [leader].into_iter().chain(cluster.others(leader)) {
+        let settled = Instant::now();
+        wait_until("writes", 60, || writers.acked_since(settled) > 50);
+        let names = cluster.nodes[leader].sql("SHOW synchronous_standby_names");
+        assert_eq!(names.as_deref(), Some(""), "the release is still running");
+        cluster.nodes[k].kill_daemon();
+        start_with_program(&mut cluster, &Node::program(), &[k]);
+        assert_eq!(cluster.wait_settled(120), leader);
+    }
+    wait_for_quorum_standbys(&cluster, leader, 2);
+    cluster.wait_rows_on_all_nodes(&writers.stop().acked());
 }
 
 /// Returns the node's entry for the `standby` flow in a dump.
