@@ -194,9 +194,13 @@ fn describe(name: &str, id: RaftId, recovery: &Recovery) -> String {
         lines.push(format!("non-voters     {}", names(learners_before)));
     }
     if let Some(set) = &recovery.not_synchronous {
+        let reason = match set.iter().any(|member| member == name) {
+            true => "commits needed only some of the synchronous standbys",
+            false => "this node was not a synchronous standby",
+        };
         lines.push(format!(
-            "WARNING: this node was not a synchronous standby (synchronous: {}); acknowledged \
-             transactions may be missing on this node",
+            "WARNING: {reason} (synchronous: {}); acknowledged transactions may be missing on \
+             this node",
             set.join(", ")
         ));
     }

@@ -32,13 +32,15 @@ impl Consensus {
     }
 
     /// Adopts the WAL positions that an earlier daemon has saved, unless they are of another Raft
-    /// cluster. Call this before the first input.
+    /// cluster. They then only explain the loss. Call this before the first input.
     pub fn restore_bounds(&mut self, saved: SavedBounds) {
         if self.founding_record().cluster_id.as_ref() == Some(&saved.cluster_id) {
             if let Some(config_version) = saved.promotion_hold {
                 self.hold.hold(config_version);
             }
             self.saved = saved;
+        } else {
+            self.evidence.seen.record_given_up(saved.position);
         }
     }
 

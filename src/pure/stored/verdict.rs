@@ -69,12 +69,16 @@ impl Previous {
         let Previous { ttl_ms, clean, requested, synchronous, standby, reserved, .. } = self;
         let end = self.end.map(|(timeline, at)| format!(" timeline={timeline} position={at}"));
         let cutover = self.cutover.map(|kind| format!(" cutover={}", kind.code()));
+        let given_up = self
+            .given_up
+            .map(|(timeline, at)| format!(" given_up_timeline={timeline} given_up_position={at}"));
         let inputs = format!(
             "cause={} ttl_ms={ttl_ms}{} clean={clean} requested={requested} \
-             synchronous={synchronous} standby={standby} reserved={reserved}{}",
+             synchronous={synchronous} standby={standby} reserved={reserved}{}{}",
             self.cause.code(),
             end.unwrap_or_default(),
-            cutover.unwrap_or_default()
+            cutover.unwrap_or_default(),
+            given_up.unwrap_or_default()
         );
         let rule = with_error(&self.describe(), self.error.as_deref().unwrap_or_default());
         MemberVerdict { member: self.name.clone(), outcome: OUTCOME.into(), rule, inputs }
@@ -88,6 +92,7 @@ impl Previous {
             error: error_in(&verdict.rule).map(str::to_owned),
             ttl_ms: verdict.input("ttl_ms").unwrap_or(0),
             end: verdict.position(),
+            given_up: verdict.input("given_up_timeline").zip(verdict.input("given_up_position")),
             clean: flag("clean"),
             requested: flag("requested"),
             synchronous: flag("synchronous"),
@@ -110,6 +115,7 @@ mod tests {
             error: Some("PANIC: could not write (error): cause=x".into()),
             ttl_ms: 5000,
             end: Some((3, Lsn(700))),
+            given_up: Some((3, Lsn(900))),
             clean: true,
             synchronous: true,
             reserved: 4,

@@ -52,7 +52,8 @@ pub(crate) fn of(cluster: &ClusterState, index: usize, old: &Previous) -> DataLo
     let (name, new) = (&old.name, decision.winner.as_deref().unwrap_or_default());
     let left = switch_point(cluster, index);
     let known = cluster.losses.iter().find(|loss| Some(loss.left) == left);
-    let lacked = left.zip(old.end).filter(|(left, (timeline, _))| left.timeline == *timeline);
+    let end = old.end.max(old.given_up);
+    let lacked = left.zip(end).filter(|(left, (timeline, _))| left.timeline == *timeline);
     let lacked = lacked.map(|(left, (_, end))| end.since(left.at));
     let bytes = known.map(|loss| loss.bytes).max(lacked).filter(|bytes| *bytes > 0);
     let has_diverged = decision.verdicts.iter().any(|it| it.member == new && it.has_diverged());
@@ -114,6 +115,10 @@ fn unknown(
     let commits = found.filter(|found| found.commits > 0);
     let commits = commits.map(|it| format!(", with {} commits found on {}", it.commits, it.member));
     let bound = match (bytes, old.end) {
+        (Some(bytes), _) if old.given_up.is_some() => {
+            let (wal, commits) = (size(bytes), commits.unwrap_or_default());
+            return format!("at least {wal} of the WAL of {name} {after}{commits}");
+        }
         (Some(bytes), _) => {
             format!("{new} lacks at least {} {after}{}", size(bytes), commits.unwrap_or_default())
         }

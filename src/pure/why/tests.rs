@@ -173,6 +173,14 @@ fn loss_is_unknown_until_old_primary_is_compared() {
 }
 
 #[test]
+fn saved_position_bounds_the_loss_of_a_recovery() {
+    let given_up = Some((1, Lsn(END + (48 << 20))));
+    let loss = after(Previous { cause: Cause::Recovery, given_up, ..unreachable() }).loss();
+    assert_eq!(loss.bytes, Some(48 << 20));
+    assert!(loss.description.starts_with("at least 48 MB of the WAL of n1"), "{loss:?}");
+}
+
+#[test]
 fn no_loss_is_claimed_only_with_evidence() {
     let status = |previous| after(previous).loss().status;
     assert_eq!(status(Previous { clean: true, ..unreachable() }), Certainty::None);

@@ -16,6 +16,8 @@ pub(crate) struct Previous {
     pub ttl_ms: Millis,
     /// Its timeline and last known WAL position.
     pub end: Option<(u32, Lsn)>,
+    /// Its saved position, if a recovery gave up that WAL. Unlike `end`, it limits no election.
+    pub given_up: Option<(u32, Lsn)>,
     /// Whether it shut down cleanly, so that `end` is the end of its WAL.
     pub clean: bool,
     /// Whether an operator's request applied to the decision.

@@ -128,6 +128,7 @@ pub fn explain(
     }
     let previous = Previous {
         end: previous.end.max(seen.lease_end(ctx).and_then(|it| it.last_position())),
+        given_up: seen.given_up(ctx.cluster),
         requested: ctx.cluster.active_request().is_some(),
         synchronous: decision.winner.as_ref().is_some_and(|name| has_all_commits(ctx, name)),
         standby: ctx.cluster.only_follows(ctx.dynamic),
@@ -268,5 +269,25 @@ mod tests {
         let found = previous(&cluster, None).expect("the decision names the previous primary");
         assert_eq!((&*found.name, found.cause), ("n2", Cause::DiskFull));
         assert_eq!(found.error.as_deref(), Some("PANIC"));
+    }
+
+    /// A position in `end` would make the survivor ineligible after a failed promotion.
+    #[test]
+    fn position_from_before_a_recovery_only_explains_the_loss() {
+        use crate::cluster::failover::bounds::saved::SavedPosition;
+        use crate::postgres::wal::lsn::Lsn;
+        let explained = |epoch| {
+            let (system_identifier, primary, lsn) = ("7".into(), "n9".into(), Lsn(900));
+            let saved =
+                SavedPosition { system_identifier, epoch, primary, copy: 1, timeline: 3, lsn };
+            let mut seen = LeaderSeen::default();
+            seen.record_given_up(Some(saved));
+            let mut nobody = Command::NobodyEligible { decision: decision(None) };
+            explain(&Example::of(cluster(9)).at(1), (&Gossip::new(1), &seen), None, &mut nobody);
+            let Command::NobodyEligible { decision } = nobody else { unreachable!() };
+            decision.previous().map(|it| (it.end, it.given_up))
+        };
+        assert_eq!(explained(4), Some((None, Some((3, Lsn(900))))));
+        assert_eq!(explained(3), Some((None, None)), "another primary has led since");
     }
 }

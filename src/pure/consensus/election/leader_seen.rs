@@ -2,7 +2,7 @@
 use super::holder_reports::HolderReports;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::failover::bounds::saved::HandoverPoint;
+use crate::cluster::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::failover::{health, lease_history, wal_end};
@@ -32,6 +32,8 @@ pub struct LeaderSeen {
     /// The lease epoch and the last reported position of the standby leader, until the promoted
     /// cluster's timeline has begun.
     followed_to: Option<(u64, Lsn)>,
+    /// The primary's position that this member had saved before a recovery.
+    given_up: Option<SavedPosition>,
 }
 
 /// The end of the WAL that the holder of one lease has reported after it stopped writing.
@@ -72,6 +74,20 @@ impl LeaderSeen {
     /// Records the last end of a lease among the applied entries.
     pub fn record_end(&mut self, end: Option<LeaseEnd>) {
         self.applied_end = end;
+    }
+
+    /// Records the position that this member had saved before a recovery.
+    pub(crate) fn record_given_up(&mut self, saved: Option<SavedPosition>) {
+        self.given_up = saved;
+    }
+
+    /// Returns that position if it is of the last primary, and the recovery has excluded it.
+    pub(super) fn given_up(&self, cluster: &ClusterState) -> Option<(u32, Lsn)> {
+        let saved = self.given_up.as_ref()?;
+        let applies = saved.epoch == cluster.epoch
+            && cluster.system_identifier() == Some(&saved.system_identifier)
+            && cluster.member_named(&saved.primary).is_none();
+        applies.then_some((saved.timeline, saved.lsn))
     }
 
     /// Remembers the handover token after a state change. The entry that promotes the cluster
