@@ -97,10 +97,19 @@ fn unobserved_switch_point(cluster: &ClusterState, index: usize) -> Option<(u32,
     Some((row.timeline, row.lsn.0))
 }
 
+/// Returns the member with the leader's role. In a pause, the last leader keeps accepting writes
+/// without a majority, which only its own node can know.
+fn shown_leader<'a>(snapshot: &Snapshot<'a>) -> Option<&'a str> {
+    let cluster = &snapshot.view.cluster;
+    let keeps_writing = cluster.is_paused() && snapshot.primary_facts().is_some();
+    let own = cluster.leader().filter(|name| keeps_writing && *name == snapshot.view.own_name);
+    snapshot.leader().or(own)
+}
+
 fn row(snapshot: &Snapshot, member: &Member, heard: Option<&ReceivedFacts>) -> Row {
     let facts = heard.map(|heard| &*heard.facts);
     let sql = facts.and_then(valid_sql_facts);
-    let leads = snapshot.leader() == Some(member.name.as_str());
+    let leads = shown_leader(snapshot) == Some(member.name.as_str());
     let writes = leads && !snapshot.in_standby_cluster();
     let is_promoting = writes && facts.is_some_and(is_being_promoted);
     let (host, port) = member.host_port().map(|at| (at.host, at.port)).unzip();

@@ -1,5 +1,6 @@
 //! Tests the findings about members that are out of service, and their order.
 use super::{Fixture, NOW, fixture, found, ids};
+use crate::api::snapshot::Snapshot;
 use crate::cluster::facts::failure::{Failure, FailureKind};
 use crate::cluster::facts::{BuildProgress, DataDirectory, Phase};
 use crate::cluster::progress::{Step, StepReport};
@@ -270,4 +271,19 @@ fn waiting_commits_are_reported_without_a_majority() {
         !ids(&made).contains(&"commits_wait".to_owned()),
         "the leader's report may be outdated"
     );
+}
+
+#[test]
+fn paused_primary_without_a_majority_is_listed_as_leader() {
+    let mut made = fixture();
+    made.view.raft.quorum_at = 1;
+    let role = |Fixture { view, local, dynamic, config, .. }: &Fixture| {
+        let snapshot = Snapshot { view, local, dynamic, config, now: NOW };
+        crate::api::cluster::body(&snapshot)["members"][0]["role"].take()
+    };
+    assert_ne!(role(&made), "leader");
+    made.view.cluster.pause = Some(crate::cluster::state::Pause::default());
+    assert_eq!(role(&made), "leader");
+    made.sql(1).in_recovery = true;
+    assert_ne!(role(&made), "leader");
 }
