@@ -44,7 +44,10 @@ IS_VOLATILE = re.compile(f"/({'|'.join(VOLATILE)})(/|$)")
 IS_DATABASE = re.compile(r"/(log|journal)/(db|acknowledged)$")
 UNFINISHED = ".surus-incomplete"
 # The endings of the markers that rely on earlier changes when they are written or deleted.
-MARKERS = {Kind.RENAME: (UNFINISHED, "/.surus-index"), Kind.DELETE: (UNFINISHED, "/surus_unlogged")}
+MARKERS = {
+    Kind.RENAME: (UNFINISHED, "/.surus-index"),
+    Kind.DELETE: (UNFINISHED, "/surus_unlogged", "/surus_unlogged_at"),
+}
 # Nothing relies on the directories of an upgraded cluster until this operation is done.
 IS_UPGRADE, CONVERSION = re.compile(r"\.upgrade-\d+(/|$)"), "cutover: done convert"
 FLUSHES = (Kind.FSYNC, Kind.SYNCFS)

@@ -227,9 +227,7 @@ async fn prepare_former_primary(
     server: &Server,
     has_upstream: bool,
 ) -> Result<(), Problem> {
-    if !has_upstream && let Err(problem) = unlogged::keep_after_clean_shutdown(server).await {
-        tracing::warn!("could not keep the unlogged tables: {problem}");
-    }
+    unlogged::keep_before_start(server, has_upstream).await?;
     if server.files().exists(&server.data_dir.join("standby.signal"))? {
         return Ok(());
     }

@@ -25,7 +25,7 @@ const NOT_LOCAL: &str = "PG_VERSION base global pg_commit_ts pg_dynshmem pg_logi
     recovery.signal promote logrotate core lost+found analyze_new_cluster.sh \
     delete_old_cluster.sh pg_upgrade_output.d reindex_hash.sql update_extensions.sql \
     surus.copy surus.disk surus_recovery_hba.conf surus_restore.json surus_unlogged \
-    surus_upgrade_hba.conf";
+    surus_unlogged_at surus_upgrade_hba.conf";
 /// The name prefixes of temporary files and of sockets.
 const NOT_LOCAL_PREFIXES: [&str; 3] = [".surus-", ".s.PGSQL.", "pgsql_tmp"];
 /// The defaults of `ssl_cert_file` and `ssl_key_file`.

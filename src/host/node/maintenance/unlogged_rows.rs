@@ -36,8 +36,8 @@ impl UnloggedSearch {
             return Ok(());
         }
         let server = context.server()?;
-        let found = blocking(move || unlogged::has_rows(&server)).await.flatten();
-        let may_exist = !matches!(found, Ok(false));
+        let found = blocking(move || unlogged::with_rows(&server)).await.flatten();
+        let may_exist = !found.as_ref().is_ok_and(|tables| tables.is_empty());
         context.seen.borrow_mut().server.unlogged_rows =
             UnloggedRows { may_exist, rollout_version };
         self.searched_at = Some(Instant::now());

@@ -6,12 +6,12 @@
 //! after the reset and before any session can read them. If the command fails, PostgreSQL exits,
 //! and its next recovery resets all of them: a table is never paired with an empty index.
 //!
-//! The files match only the catalogs of the shutdown checkpoint. The command therefore discards them
-//! if the server has replayed later WAL, which may come from the archive until the last moment.
-use std::collections::BTreeSet;
-use std::fs;
+//! [`surus_pure::node::start::unlogged`] decides whether the files are kept and restored.
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
+use surus_pure::node::start::unlogged::{Fate, Kept, must_keep};
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -24,24 +24,39 @@ use crate::postgres::datadir::remove::remove;
 /// The directory of the links in a database's directory. Backups skip names with this prefix.
 const LINKS: &str = "pgsql_tmp.unlogged";
 /// The file in the data directory that exists while the links are complete and unused. It contains
-/// the LSN of the shutdown checkpoint. Before 0.11.0, it was empty.
-const MARKER: &str = "surus_unlogged";
+/// the LSN of the shutdown checkpoint.
+const MARKER: &str = "surus_unlogged_at";
+/// The empty marker of the versions before 0.11.0. They restore the links without checking an LSN,
+/// so [`MARKER`] must have another name.
+const UPGRADE_MARKER: &str = "surus_unlogged";
 const END_COMMAND: &str = "recovery_end_command";
-/// More than a checkpoint record and a page header, but less than a transaction that changes a catalog.
-const CHECKPOINT_BYTES_MAX: u64 = 256;
 
-/// Links the files of the unlogged relations, if this stopped server was shut down as a primary.
-pub(crate) async fn keep_after_clean_shutdown(server: &Server) -> Result<(), Problem> {
+/// Links the files of the unlogged relations before a start as a standby, if the rules require it.
+///
+/// # Errors
+/// Returns an error if the files could not be kept. The server must then not start.
+pub(crate) async fn keep_before_start(server: &Server, follows: bool) -> Result<(), Problem> {
     let control = server.control_summary().await?;
-    if control.state != "shut down" {
+    if !must_keep(&control, follows) {
         return Ok(());
     }
     let stopped = server.clone();
-    server.held.changing(move || keep(&stopped, control.checkpoint)).await?
+    let kept = server.held.changing(move || keep(&stopped, control.checkpoint)).await?;
+    kept.context("could not keep the unlogged tables, which a start would empty")
 }
 
 fn keep(server: &Server, checkpoint: Lsn) -> Result<(), Problem> {
     discard(server)?;
+    match link_all(server) {
+        Ok(true) => server.files().write(&server.data_dir.join(MARKER), &checkpoint.to_string()),
+        Ok(false) => Ok(()),
+        // Incomplete copies must not fill the disk.
+        Err(problem) => Err(problem).inspect_err(|_| drop(discard(server))),
+    }
+}
+
+/// Returns false if there is no unlogged relation.
+fn link_all(server: &Server) -> Result<bool, Problem> {
     let (files, mut has_any) = (server.files(), false);
     for database in databases(server)? {
         let all = files.entries(&database)?;
@@ -51,90 +66,108 @@ fn keep(server: &Server, checkpoint: Lsn) -> Result<(), Problem> {
         }
         let link = || {
             fs::create_dir(&links)?;
-            kept.iter().try_for_each(|name| fs::hard_link(database.join(name), links.join(name)))
+            kept.iter().try_for_each(|name| link_or_copy(&database.join(name), &links.join(name)))
         };
         files.at(&links, link).context(format_args!("could not create {}", links.display()))?;
         files.sync_dir(&links)?;
         files.sync_dir(&database)?;
         has_any = true;
     }
-    if has_any {
-        files.write(&server.data_dir.join(MARKER), &checkpoint.to_string())
-    } else {
-        Ok(())
-    }
+    Ok(has_any)
 }
 
-/// Deletes the marker before the links, so that an incomplete set of files is never restored.
+/// Some file systems have no hard links.
+fn link_or_copy(from: &Path, to: &Path) -> io::Result<()> {
+    fs::hard_link(from, to).or_else(|_| {
+        let mut copy = fs::File::create_new(to)?;
+        copy.set_permissions(fs::metadata(from)?.permissions())?;
+        io::copy(&mut fs::File::open(from)?, &mut copy)?;
+        copy.sync_all()
+    })
+}
+
+/// Deletes the markers before the links, so that an incomplete set of files is never restored.
 fn discard(server: &Server) -> Result<(), Problem> {
     let files = server.files();
+    files.remove_durably(&server.data_dir.join(UPGRADE_MARKER))?;
     files.remove_durably(&server.data_dir.join(MARKER))?;
     databases(server)?.iter().try_for_each(|dir| remove(files, &dir.join(LINKS)))
 }
 
-/// Adds the command to a standby's `recovery` settings, if the links are waiting for it. Deletes
-/// them if the server `follows` another one, or has accepted writes without them. This call blocks.
+/// Returns the name and the meaning of the marker, if there is one.
+fn marker(server: &Server) -> Result<Option<(&'static str, Kept)>, Problem> {
+    let read = |name: &str| server.files().read(&server.data_dir.join(name));
+    if let Some(text) = read(UPGRADE_MARKER)? {
+        let kept = if text.is_empty() { Kept::ByUpgrade } else { Kept::Unknown };
+        return Ok(Some((UPGRADE_MARKER, kept)));
+    }
+    Ok(read(MARKER)?.map(|text| (MARKER, text.parse().map_or(Kept::Unknown, Kept::AtCheckpoint))))
+}
+
+/// Adds the command to a standby's `recovery` settings if the links are waiting for it, or deletes
+/// links that are outdated. This call blocks.
 pub(crate) fn restore_at_promotion(
     server: &Server,
     (control, follows): (&Control, bool),
     recovery: &mut Parameters,
 ) -> Result<(), Problem> {
-    let Some(checkpoint) = server.files().read(&server.data_dir.join(MARKER))? else {
-        return Ok(());
+    let Some((marker, kept)) = marker(server)? else { return Ok(()) };
+    let condition = match kept.fate(control, follows) {
+        Fate::Discard => {
+            tracing::info!("discarding the unlogged tables of the last clean shutdown");
+            return discard(server);
+        }
+        Fate::Restore => String::from("true"),
+        Fate::RestoreIfSwitchIn(range) => test_of_switch_point(*range.start(), *range.end()),
     };
-    if follows || control.state == "in production" {
-        tracing::info!("discarding the unlogged tables of the last clean shutdown");
-        return discard(server);
-    }
     if !recovery.is_empty() {
         let command = recovery.entry(END_COMMAND.into()).or_default();
-        *command = format!("{} {command}", shell_command(&checkpoint));
+        *command = format!("{} {command}", shell_command(marker, &condition));
     }
     Ok(())
 }
 
 /// Returns the command, which can be repeated until it has deleted the marker. PostgreSQL ignores
 /// an exit status below 126.
-fn shell_command(checkpoint: &str) -> String {
-    let dirs = format!("base/*/{LINKS} pg_tblspc/*/*/*/{LINKS}");
-    let is_current =
-        checkpoint.parse().map_or(checkpoint.is_empty().to_string(), test_of_switch_point);
+fn shell_command(marker: &str, condition: &str) -> String {
     format!(
-        "if test -e {MARKER}; then if {is_current}; then for dir in {dirs}; do \
-         test ! -d $dir || (cd $dir && ln -f * .. && sync ..) || exit 126; done; fi; \
-         rm {MARKER} && sync . || exit 126; for dir in {dirs}; do \
+        "if test -e {marker}; then set -- base/*/{LINKS} pg_tblspc/*/*/*/{LINKS}; \
+         if {condition}; then for dir; do test ! -d $dir || \
+         (cd $dir && (ln -f * .. || (cp -p * .. && sync)) && sync ..) || exit 126; done; fi; \
+         rm {marker} && sync . || exit 126; for dir; do \
          test ! -d $dir || (rm -rf $dir && sync $(dirname $dir)); done; fi;"
     )
 }
 
-/// Returns a command that succeeds if the new timeline begins directly after `checkpoint`.
-fn test_of_switch_point(Lsn(checkpoint): Lsn) -> String {
+/// Returns a command that succeeds if the new timeline begins between `first` and `last`.
+fn test_of_switch_point(Lsn(first): Lsn, Lsn(last): Lsn) -> String {
     format!(
         "tail -n 1 $(ls pg_wal/*.history | tail -n 1) | cut -f 2 | (IFS=/ read high low && \
-         bytes=$(((0x$high << 32) + 0x$low - {checkpoint})) && \
-         test $bytes -gt 0 && test $bytes -le {CHECKPOINT_BYTES_MAX})"
+         at=$(((0x$high << 32) + 0x$low)) && test $at -ge {first} && test $at -le {last})"
     )
 }
 
-/// Returns true if an unlogged table has pages. Unlike an index or a sequence, a table has an empty
-/// initialization fork. This call blocks.
-pub(crate) fn has_rows(server: &Server) -> Result<bool, Problem> {
+/// Returns the file nodes of the unlogged tables that have pages, by the OID of their database.
+/// Unlike an index or a sequence, a table has an empty initialization fork. This call blocks.
+pub(crate) fn with_rows(server: &Server) -> Result<BTreeMap<u32, Vec<u32>>, Problem> {
     let files = server.files();
     let size = |path: &Path| match files.at(path, || fs::metadata(path)) {
         Err(error) if is_absent(&error) => Ok(0),
         found => found.map(|it| it.len()).context(path.display()),
     };
+    let mut found: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for database in databases(server)? {
         for path in files.entries(&database)? {
             if let Some(main) = name(&path).strip_suffix("_init")
+                && let (Ok(oid), Ok(node)) = (name(&database).parse(), main.parse())
                 && size(&path)? == 0
                 && size(&database.join(main))? > 0
             {
-                return Ok(true);
+                found.entry(oid).or_default().push(node);
             }
         }
     }
-    Ok(false)
+    Ok(found)
 }
 
 /// Returns the cluster's directory of each database in each tablespace.
@@ -268,9 +301,47 @@ mod tests {
         let has_rows_with = |init: &str, main: &str| {
             fs::write(server.data_dir.join("base/5/16400_init"), init).expect("written");
             fs::write(server.data_dir.join("base/5/16400"), main).expect("written");
-            has_rows(&server).expect("the directory is readable")
+            with_rows(&server).expect("the directory is readable") == [(5, vec![16400])].into()
         };
         assert!(has_rows_with("", "rows"));
         assert!(!has_rows_with("", "") && !has_rows_with("index", "index"));
+    }
+
+    /// After a downgrade, 0.10.0 would restore the links whatever WAL it has replayed.
+    #[test]
+    fn marker_of_a_shutdown_is_unknown_to_0_10_0() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = recovered(dir.path(), "1/30000A0");
+        assert!(server.data_dir.join(MARKER).exists());
+        assert!(!server.data_dir.join("surus_unlogged").exists());
+    }
+
+    /// No hard link to a directory can be created.
+    #[test]
+    fn failure_to_keep_a_file_is_an_error_and_leaves_no_links() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = recovered(dir.path(), "1/30000A0");
+        fs::create_dir(server.data_dir.join("base/5/16400.1")).expect("mkdir");
+        assert!(keep(&server, Lsn(40)).is_err());
+        assert_eq!(marker(&server), Ok(None));
+        assert!(!server.data_dir.join("base/5").join(LINKS).exists());
+    }
+
+    #[test]
+    fn files_are_copied_if_no_link_can_be_created() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let copy = dir.path().join("copy");
+        link_or_copy(Path::new("/proc/version"), &copy).expect("the file is copied");
+        assert_eq!(fs::read(copy).ok(), fs::read("/proc/version").ok());
+
+        let server = recovered(dir.path(), "1/30000A0");
+        let command = format!("ln() {{ false; }}; {}", end_command(&server, "in archive recovery"));
+        let command = format!("sync() {{ true; }}; {command}");
+        let status =
+            Command::new("sh").args(["-c", &command]).current_dir(&server.data_dir).status();
+        assert!(status.expect("sh runs").success());
+        for name in UNLOGGED {
+            assert_eq!(fs::read_to_string(server.data_dir.join(name)).expect(name), "rows");
+        }
     }
 }
