@@ -16,6 +16,7 @@ mod select;
 mod steps;
 #[cfg(test)]
 pub(crate) mod testing;
+mod unlogged;
 
 use std::ffi::OsString;
 use std::iter;

@@ -13,18 +13,20 @@ use crate::ctl::client::{Client, Response, listing};
 use crate::ctl::render::table::line;
 use crate::ctl::select::{self, Member};
 use crate::ctl::steps::StepWatch;
-use crate::ctl::{Outcome, Stop, prompt};
+use crate::ctl::{Outcome, Stop, prompt, unlogged};
 use surus_pure::api::bodies::cluster::{Cluster, Remote};
 use surus_pure::api::bodies::diagnosis::Cause;
 use surus_pure::api::format::units;
 use surus_pure::api::standby_cluster::loss_warning;
+use surus_pure::doctor::site_settings::HandoverCheck;
 use surus_pure::flow::node::State;
+use surus_pure::problem::Problem;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The shortest interval between polls while writes may be paused on both sites.
 const HANDOVER_POLL: Duration = Duration::from_millis(20);
 const CHECK: &str = "/check-demotion";
-const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The words for the timeout of a command.
 struct Wording {
@@ -89,13 +91,15 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     }
     line("Current cluster topology");
     select::print(&scope, &body);
-    if task.host.is_some() && !task.skip_check && !is_pending {
-        line(&format!("The other site can take over: {}", check_other_site(client, &body, task)?));
-    }
+    let risk = if is_pending { None } else { print_plan(client, &body, task)? };
     if task.dry_run {
         return Ok(());
     }
     if !task.force {
+        if let Some(risk) = risk {
+            let question = format!("{risk}. Do you want to hand over anyway?");
+            prompt::confirm_or_fail(&question, "Aborted cluster demotion")?;
+        }
         let question = format!("Are you sure you want to demote {scope} cluster?");
         prompt::confirm_or_fail(&question, "Aborted cluster demotion")?;
     }
@@ -128,16 +132,82 @@ pub fn demote(client: &Client, task: &DemoteCluster) -> Outcome {
     })
 }
 
+/// Prints what the demotion changes. Returns the risk that needs its own confirmation, if any.
+fn print_plan(
+    client: &Client,
+    body: &Cluster,
+    task: &DemoteCluster,
+) -> Outcome<Option<&'static str>> {
+    let mut checked = HandoverCheck::default();
+    if task.host.is_some() && !task.skip_check {
+        checked = check_other_site(client, body, task)?;
+        line(&format!("The other site can take over: {}", checked.result));
+    }
+    let primary = leader(body, "demotion").ok();
+    let tables = primary.and_then(|primary| unlogged::warning(client, &primary, "demotion"));
+    for text in setting_warnings(&checked).into_iter().chain(tables) {
+        line(&format!("Warning: {text}"));
+    }
+    Ok(durability_risk(&checked))
+}
+
+fn setting_warnings(checked: &HandoverCheck) -> Vec<String> {
+    let differences = checked.differences.iter().map(|it| match it.weakens_durability {
+        true => format!("{}, so commits are less durable after the handover", it.text),
+        false => it.text.clone(),
+    });
+    let failure = checked.not_compared.iter().map(|why| {
+        format!("could not compare the sites' synchronous_mode, parameters and pg_hba: {why}")
+    });
+    differences.chain(failure).collect()
+}
+
+fn durability_risk(checked: &HandoverCheck) -> Option<&'static str> {
+    if checked.differences.iter().any(|it| it.weakens_durability) {
+        return Some("The other site protects commits less than this site does");
+    }
+    checked
+        .not_compared
+        .as_ref()
+        .map(|_| "The other site may protect commits less than this site does")
+}
+
+/// Sends the check to one member. A member before 0.11.0 rejects the key `compare`.
+fn request_check(
+    client: &Client,
+    member: &Member,
+    task: &DemoteCluster,
+) -> Result<Response, Problem> {
+    let plain = json!({"host": task.host, "port": task.port.unwrap_or(5432)});
+    let mut full = plain.clone();
+    full["compare"] = true.into();
+    let send =
+        |request: &Value| client.call("POST", &member.base, CHECK, Some(request), CHECK_TIMEOUT);
+    match send(&full)? {
+        Response { code: 400, .. } => send(&plain),
+        response => Ok(response),
+    }
+}
+
 /// Has a member check that the other site could take over, and returns what the member found.
-fn check_other_site(client: &Client, body: &Cluster, task: &DemoteCluster) -> Outcome<String> {
-    let request = json!({"host": task.host, "port": task.port.unwrap_or(5432)});
+fn check_other_site(
+    client: &Client,
+    body: &Cluster,
+    task: &DemoteCluster,
+) -> Outcome<HandoverCheck> {
     let mut members = select::all(body);
     members.sort_by_key(|member| !select::is_leader(member));
     let mut reason = String::from("the cluster has no member");
     for member in members {
         let name = &member.name;
-        reason = match client.call("POST", &member.base, CHECK, Some(&request), CHECK_TIMEOUT) {
-            Ok(Response { code: 200, body, .. }) => return Ok(body.trim().to_owned()),
+        reason = match request_check(client, &member, task) {
+            Ok(Response { code: 200, body, .. }) => {
+                return Ok(serde_json::from_str(&body).unwrap_or_else(|_| HandoverCheck {
+                    result: body.trim().to_owned(),
+                    differences: Vec::new(),
+                    not_compared: Some(format!("{name} runs a version before 0.11.0")),
+                }));
+            }
             Ok(Response { code: 409, body, .. }) => {
                 reason = body.trim().to_owned();
                 break;
@@ -391,5 +461,18 @@ mod tests {
         };
         assert_eq!(promoted("running"), Ok(()));
         assert!(promoted("promoting").is_err());
+    }
+
+    #[test]
+    fn weaker_or_unknown_durability_needs_a_confirmation() {
+        let checked = |weakens: bool| -> HandoverCheck {
+            let difference = json!({"subject": "mode", "text": "x", "weakens_durability": weakens});
+            typed(&json!({"differences": [difference]}))
+        };
+        assert_eq!(durability_risk(&checked(false)), None);
+        assert!(durability_risk(&checked(true)).is_some());
+        assert!(setting_warnings(&checked(true))[0].contains("less durable"));
+        let failed = typed(&json!({"not_compared": "timeout"}));
+        assert!(durability_risk(&failed).is_some() && setting_warnings(&failed).len() == 1);
     }
 }

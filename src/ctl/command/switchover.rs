@@ -9,8 +9,9 @@ use crate::ctl::render::failover_steps::Steps;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
-use crate::ctl::{Outcome, Stop, prompt, steps};
+use crate::ctl::{Outcome, Stop, prompt, steps, unlogged};
 use surus_pure::api::bodies::cluster::{Cluster, Lag};
+use surus_pure::api::bodies::unlogged::UnloggedTables;
 use surus_pure::cluster::progress::Step;
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::doctor::preflight::Report;
@@ -63,6 +64,9 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         return Err("Can't schedule switchover in the paused state".into());
     }
     rewind_warnings(&body).filter(|_| at.is_none()).for_each(|text| line(&text));
+    if let Some(text) = unlogged::warning(client, leader, "switchover") {
+        line(&format!("warning: {text}"));
+    }
     let mut force = task.force;
     if !task.force {
         print_findings(
@@ -108,8 +112,8 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
 /// Validates the request that a confirmed switchover would send.
 fn dry_run(client: &Client, task: &Switchover, body: &Cluster) -> Outcome {
     let all = select::all(body);
-    let leader = all.iter().find(|member| select::is_leader(member)).map(|it| it.name.clone());
-    let leader = task.leader.clone().or(leader);
+    let primary = all.iter().find(|member| select::is_leader(member));
+    let leader = task.leader.clone().or(primary.map(|it| it.name.clone()));
     let at = schedule_time::given_or_prompted(task.scheduled.as_deref(), "switchover", true)?;
     let path = dry_run_path(task, leader.as_deref(), task.candidate.as_deref(), at.as_deref());
     let mut result: DryRun = why::fetch(client, &path, "switchover --dry-run")?;
@@ -118,6 +122,8 @@ fn dry_run(client: &Client, task: &Switchover, body: &Cluster) -> Outcome {
     }
     let slots =
         slot_loss_warning(body, &in_site(&all, task.site.as_deref()), task.candidate.as_deref());
+    result.warnings.retain(|text| text != UnloggedTables::WARNING);
+    result.warnings.extend(primary.and_then(|it| unlogged::warning(client, it, "switchover")));
     result.warnings.extend(slots.filter(|_| at.is_none()));
     result.warnings.extend(rewind_warnings(body).filter(|_| at.is_none()));
     let scheduled = body.scheduled_switchover.as_ref().map(|it| &it.at);
@@ -161,6 +167,7 @@ fn print_findings(client: &Client, path: &str) {
     let findings = report.and_then(Result::ok).map(|it| it.lines()).unwrap_or_default();
     findings.iter().for_each(|text| line(text));
     let warnings = body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let warnings = warnings.filter(|text| *text != UnloggedTables::WARNING);
     let warnings = warnings.map(|text| format!("warning: {text}"));
     warnings.filter(|text| !findings.contains(text)).for_each(|text| line(&text));
 }

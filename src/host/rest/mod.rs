@@ -158,6 +158,16 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             let is_admin = trusted && auth::access::is_admin(request, handle).await;
             routes::read::dump(handle, trusted, is_admin).await
         }
+        // The names of tables are shown only to a client that may request a switchover.
+        "why" if path.trim_matches('/') == "why/unlogged" => {
+            match auth::access::check_read(request, handle).await {
+                Ok(caller) => match roles::may(caller.role, "POST", "switchover") {
+                    Ok(()) => routes::unlogged::get(handle).await,
+                    Err(_) => Reply::text(403, "GET /why/unlogged requires the role operator"),
+                },
+                Err(refusal) => refusal,
+            }
+        }
         "why" => {
             let trusted = auth::access::is_trusted(request, handle).await;
             routes::preflight::get(handle, path, request.query_string(), trusted).await

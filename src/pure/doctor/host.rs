@@ -43,6 +43,8 @@ pub struct HostFacts {
     /// The names of databases whose collation version differs from this host's. `None` if there are
     /// none or PostgreSQL does not report it.
     pub other_collations: Option<String>,
+    /// The settings that a handover between the sites would change. Only the leader compares them.
+    pub site_differences: Vec<super::site_settings::Difference>,
     /// The dynamic parameters that are overridden on this node, each with the override's source.
     pub overridden: Vec<String>,
     /// The configuration keys left out of PostgreSQL's files because it rejects their values.

@@ -25,6 +25,7 @@ pub mod preflight;
 pub mod prerequisites;
 mod remote;
 pub mod restored_config;
+pub mod site_settings;
 mod sites;
 #[cfg(test)]
 mod tests;
@@ -101,6 +102,8 @@ pub fn findings(
     host_findings.extend(host_facts.map(|host| memory::findings(&host.memory)).unwrap_or_default());
     host_findings.extend(host_facts.map(|host| guard::findings(host.guard)).unwrap_or_default());
     host_findings.extend(host_facts.into_iter().flat_map(|host| host.prerequisites.clone()));
+    let differences = host_facts.map_or(&[][..], |host| &host.site_differences);
+    found.extend(site_settings::findings(differences, trusted));
     if trusted {
         host_findings.extend(host_facts.and_then(authentication::trust_rules));
         found.extend(local::secrets(snapshot.config));

@@ -129,7 +129,7 @@ impl Token {
 
 /// Splits a line into fields as PostgreSQL's `next_token` does. Blanks separate fields and commas
 /// join list items. Inside double quotes, blanks, commas and `#` are ordinary characters.
-pub(super) fn fields(line: &str) -> Vec<String> {
+pub(crate) fn fields(line: &str) -> Vec<String> {
     let texts = |list: Vec<Token>| list.into_iter().map(|word| word.text).collect::<Vec<_>>();
     lists(line).into_iter().map(|list| texts(list).join(",")).collect()
 }

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::api::admin::switchover::{self, Action};
+use crate::api::bodies::unlogged::UnloggedTables;
 use crate::api::format::units::size;
 use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::RaftId;
@@ -352,8 +353,7 @@ pub fn dry_run(snapshot: &Snapshot, body: &Map<String, Value>, now_epoch_s: u64)
         warnings.extend(facts.slot_gaps.iter().map(|it| it.warning(&facts.name)));
     }
     if snapshot.leader_facts().is_some_and(|facts| facts.has_unlogged_rows()) {
-        warnings
-            .push("the primary has unlogged tables with rows, which a switchover empties".into());
+        warnings.push(UnloggedTables::WARNING.into());
     }
     DryRun {
         accepted: result.is_ok(),

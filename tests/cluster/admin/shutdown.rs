@@ -226,6 +226,13 @@ fn clean_restart_keeps_unlogged_rows_unless_another_member_has_led() {
 
     cluster.start(second);
     cluster.wait_settled(60);
+    assert!(cluster.nodes[first].sql("CREATE UNLOGGED TABLE empty (x text); SELECT 1").is_some());
+    let plan = cluster.ctl(second, &["switchover", "--dry-run"]).1;
+    assert!(plan.contains("postgres.public.cache;") && !plan.contains("public.empty"), "{plan}");
+    for path in ["/why/switchover", "/dump", "/cluster"] {
+        let (_, body) = http::get(&cluster.nodes[first].rest(), path).expect("a response");
+        assert!(!format!("{body:?}").contains("public.cache"), "{path}");
+    }
     for (old, new) in [(first, second), (second, first)] {
         wait_until("two voters", 20, || voters(&cluster, old) == 2);
         assert_eq!(cluster.nodes[old].stop(60), Some(0));

@@ -228,3 +228,35 @@ fn site_with_twin_timeline_is_copied_once_and_can_take_over_again() {
     wait_until("a waiting commit", 30, || a.nodes[second].sql(waits).is_some());
     assert_eq!(writers.acked(), BTreeSet::new());
 }
+
+#[test]
+fn doctor_and_demotion_report_differences_between_sites() {
+    let (Some(mut a), Some(mut b)) = (plan(7, 1), plan(8, 1)) else { return };
+    set_up(
+        &mut a,
+        &mut b,
+        |other| json!({"peer_cluster": address(other), "synchronous_mode": null}),
+    );
+    let port = b.address(0).postgresql.to_string();
+    let demotion = ["demote-cluster", "--host", &b.address(0).host, "--port", &port];
+    let plan = || succeeds(a.ctl(0, &[&demotion[..], &["--dry-run"]].concat()));
+    wait_until("equal settings", 30, || !plan().contains("Warning"));
+
+    let changes = ["-s", "synchronous_mode=false", "-p", "work_mem=7MB", "-p", "app.key=hunter2"];
+    succeeds(b.ctl(0, &[&["edit-config", "--force"], &changes[..]].concat()));
+    a.nodes[0].column("CREATE UNLOGGED TABLE cache AS SELECT 1").expect("the table is created");
+    let is_reported = |text: String| {
+        assert!(!text.contains("hunter2"), "{text}");
+        let text = Vec::from_iter(text.split_whitespace()).join(" ");
+        ["synchronous_mode is quorum on the primary", "7MB", "app.key"]
+            .iter()
+            .all(|it| text.contains(it))
+    };
+    wait_until("the warnings", 30, || is_reported(plan()));
+    assert!(plan().contains("postgres.public.cache"));
+    for site in [&a, &b] {
+        wait_until("the findings", 30, || is_reported(site.ctl(0, &["doctor"]).1));
+    }
+    let (code, output) = a.ctl(0, &demotion);
+    assert!(code != 0 && output.contains("hand over anyway?"), "{output}");
+}

@@ -221,6 +221,7 @@ fn changes_require_authentication_and_reads_do_not() {
         let (_, body) = live.send("GET", path, LOGIN, "");
         assert!(body.contains("exit code 3: key geheim"), "{path}: {body}");
     }
+    assert_eq!(live.get("/why/unlogged").0, 401, "the names of tables need a login");
     let (code, head, body) = live.raw("POST /reload HTTP/1.0\r\nContent-Length: 0\r\n\r\n");
     assert_eq!((code, body.as_str()), (401, "no auth header received"));
     assert!(head.to_lowercase().contains("www-authenticate: basic realm=\"patroni\""), "{head}");

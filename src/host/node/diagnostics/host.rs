@@ -20,6 +20,7 @@ use crate::node::diagnostics::{
 };
 use crate::node::health::{disk_space, edited_files};
 use crate::node::provision::preflight;
+use crate::node::standby_cluster::settings;
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -28,6 +29,7 @@ use crate::tls::libpq::certificates;
 use surus_pure::config::{Config, Postgresql};
 use surus_pure::doctor::disk::{self, DATA, RAFT, WAL};
 use surus_pure::doctor::next_start::unchecked;
+use surus_pure::doctor::site_settings::{Difference, not_compared};
 use surus_pure::doctor::{
     Disk, Finding, HostFacts, Postmaster, Service, host_unseen, other_cluster,
 };
@@ -55,6 +57,7 @@ struct Inspection {
     postmaster: Option<Postmaster>,
     not_listening_at: Vec<String>,
     certificate_needs_reload: bool,
+    site_differences: Vec<Difference>,
     findings: Vec<Finding>,
     is_complete: bool,
 }
@@ -117,6 +120,10 @@ async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
         database::findings(context, running).map(add),
         adoption::findings(context).map(add),
         other_clusters(context).map(add),
+        Box::pin(settings::compare_as_leader(context, running)).map(|compared| match compared {
+            Ok(differences) => found.borrow_mut().site_differences = differences,
+            Err(problem) => add(vec![not_compared(&problem.to_string())]),
+        }),
     );
     found.borrow_mut().is_complete = true;
 }
@@ -155,6 +162,7 @@ fn assemble(context: &NodeContext, inspection: Inspection) -> HostFacts {
     refused_settings.dedup();
     HostFacts {
         refused_settings,
+        site_differences: inspection.site_differences,
         has_unchecked_settings: verdict.failure().is_some(),
         service,
         postmaster,

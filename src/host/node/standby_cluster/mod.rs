@@ -2,3 +2,4 @@
 pub(crate) mod peer_monitor;
 pub(crate) mod remote_choice;
 pub mod remote_monitor;
+pub(crate) mod settings;

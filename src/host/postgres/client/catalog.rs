@@ -1,5 +1,8 @@
-//! Reads the catalogs of all databases for a restore or major upgrade.
+//! Reads the catalogs of all databases for a restore, a major upgrade or a switchover.
+use std::collections::BTreeMap;
+
 use surus_pure::api::admin::cutover::losses::Inventory;
+use surus_pure::api::bodies::unlogged::UnloggedTables;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 use super::bytes;
@@ -12,10 +15,9 @@ const APPLICATION_NAME: &str = "Surus cutover";
 const DATABASES: &str =
     "pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY datname";
 const SUBSCRIPTIONS: &str = "SELECT subname FROM pg_catalog.pg_subscription ORDER BY 1";
-const UNLOGGED_TABLES: &str = "\
-    SELECT pg_catalog.format('%I.%s.%I', pg_catalog.current_database(), \
-        relnamespace::pg_catalog.regnamespace, relname) \
-    FROM pg_catalog.pg_class WHERE relkind = 'r' AND relpersistence = 'u' ORDER BY 1";
+const TABLE_NAME: &str = "pg_catalog.format('%I.%s.%I', pg_catalog.current_database(), \
+    relnamespace::pg_catalog.regnamespace, relname)";
+const UNLOGGED_TABLES: &str = "pg_catalog.pg_class WHERE relkind = 'r' AND relpersistence = 'u'";
 /// The topmost tables without statistics. ANALYZE also processes the partitions below them.
 const UNANALYZED_PARTITIONED_TABLES: &str = "\
     WITH missing AS (SELECT oid, relnamespace, relname FROM pg_catalog.pg_class c \
@@ -33,9 +35,36 @@ impl Server {
         let mut unlogged_tables = Vec::new();
         for database in databases(&session).await? {
             let session = self.session_in(&database?).await?;
-            unlogged_tables.extend(column(&session, UNLOGGED_TABLES).await?);
+            let query = format!("SELECT {TABLE_NAME} FROM {UNLOGGED_TABLES} ORDER BY 1");
+            unlogged_tables.extend(column(&session, &query).await?);
         }
         Ok(Inventory { unlogged_tables, subscriptions })
+    }
+
+    /// Names the unlogged tables with these file nodes, which are given by the OID of their
+    /// database. The query locks no table. There is no timeout.
+    pub(crate) async fn name_unlogged(
+        &self,
+        nodes: &BTreeMap<u32, Vec<u32>>,
+    ) -> Result<UnloggedTables, Problem> {
+        let mut found = UnloggedTables::default();
+        if nodes.is_empty() {
+            return Ok(found);
+        }
+        let shared = self.session_in(&self.connection.database).await?;
+        for (oid, nodes) in nodes {
+            let name = bytes::of("datname");
+            let query = format!("SELECT {name} FROM pg_catalog.pg_database WHERE oid = {oid}");
+            let Some(database) = shared.value(&query).await? else { continue };
+            let session = self.session_in(&name_of(&database)?).await?;
+            let nodes = Vec::from_iter(nodes.iter().map(u32::to_string)).join(",");
+            let query = format!(
+                "SELECT {} FROM {UNLOGGED_TABLES} AND relfilenode = ANY ('{{{nodes}}}') ORDER BY 1",
+                bytes::of(TABLE_NAME)
+            );
+            column(&session, &query).await?.iter().for_each(|name| found.add(bytes::text(name)));
+        }
+        Ok(found)
     }
 
     /// Collects the missing statistics of partitioned tables, which vacuumdb and autovacuum skip.

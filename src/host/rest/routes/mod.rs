@@ -12,3 +12,4 @@ pub(crate) mod rollout;
 pub(crate) mod switchover;
 mod time_zone;
 pub(crate) mod tokens;
+pub(crate) mod unlogged;

@@ -151,8 +151,8 @@ pub(super) fn why(handle: &Handle, path: &str, trusted: bool) -> Reply {
         }
         _ => Reply::error(
             404,
-            "the paths are /why, /why/switchover, /why/promotion, /why/reinitialize, /why/cluster \
-             and /why/replica-build",
+            "the paths are /why, /why/switchover, /why/promotion, /why/reinitialize, /why/cluster, \
+             /why/replica-build and /why/unlogged",
         ),
     })
 }

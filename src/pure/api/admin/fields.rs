@@ -80,7 +80,7 @@ fn refusal(text: String) -> Answer {
 }
 
 /// Parses a Patroni-style boolean. Other values are rejected, because some requests delete data.
-pub(crate) fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
+pub fn flag(value: Option<&Value>, key: &str) -> Result<Option<bool>, Answer> {
     let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
     let wrong = || Answer::new(400, format!("{key} must be true or false, not {value}"));
     parse_bool(value).map(Some).ok_or_else(wrong)

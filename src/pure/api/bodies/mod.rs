@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod cutover;
 pub mod diagnosis;
 pub mod status;
+pub mod unlogged;
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
