@@ -19,6 +19,8 @@ use super::{Arguments, cost, http, latency, patroni, under_writes, wait_for_arbi
 pub enum Program<'a> {
     /// A Surus binary, or the default one.
     Surus(Option<&'a Path>),
+    /// The default binary of Surus with this `synchronous_mode`.
+    Mode(&'a str),
     /// The directory that contains `patroni` and `etcd`.
     Patroni(&'a Path),
 }
@@ -53,6 +55,11 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
         switchovers("Switchover without load", &mut sides, runs, switchover);
         return switchovers("Switchover under pgbench", &mut sides, runs, loaded_switchover);
     }
+    if arguments.modes && !arguments.idle {
+        let mut sides = Vec::from_iter(programs.iter().map(|it| start(arguments, *it).0));
+        write_pauses(&mut sides, runs);
+        return shortest_write_pause(&mut sides, runs);
+    }
     let (mut sides, mut start_s) = (Vec::new(), vec![Vec::new(); programs.len()]);
     for _ in 0..runs {
         sides.clear();
@@ -67,12 +74,20 @@ pub fn run(arguments: &Arguments, peer_dir: &Path) {
     if arguments.idle {
         return;
     }
-    switchovers("Switchover", &mut sides, runs, switchover);
-    row("Postmaster killed, write pause (s)", repeat(&mut sides, runs, postmaster_kill));
-    row("Primary's node killed, write pause (s)", repeat(&mut sides, runs, node_death));
+    write_pauses(&mut sides, runs);
     row("Daemon frozen, two writable primaries (s)", repeat(&mut sides, 1, daemon_freeze));
+    shortest_write_pause(&mut sides, runs);
+}
+
+fn write_pauses(sides: &mut [Side], runs: usize) {
+    switchovers("Switchover", sides, runs, switchover);
+    row("Postmaster killed, write pause (s)", repeat(sides, runs, postmaster_kill));
+    row("Primary's node killed, write pause (s)", repeat(sides, runs, node_death));
+}
+
+fn shortest_write_pause(sides: &mut [Side], runs: usize) {
     sides.iter_mut().for_each(set_shortest_timings);
-    let shortest = repeat(&mut sides, runs, node_death);
+    let shortest = repeat(sides, runs, node_death);
     row("Primary's node killed at the shortest `ttl`, write pause (s)", shortest);
 }
 
@@ -93,12 +108,18 @@ fn idle_cost(sides: &[Side], minutes: u64) {
 /// Prints the header for [`row`].
 pub fn header(arguments: &Arguments, programs: usize) {
     let baseline = if arguments.baseline.is_some() { " Baseline |" } else { "" };
-    println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |");
+    match arguments.modes {
+        true => println!("| Measure | `off` | `quorum` | `quorum` ÷ `off` |"),
+        false => println!("| Measure | Surus |{baseline} Patroni | Patroni ÷ Surus |"),
+    }
     println!("{}|", "|---".repeat(programs + 2));
 }
 
 /// Returns the program of each column.
 pub fn programs<'a>(arguments: &'a Arguments, peer_dir: &'a Path) -> Vec<Program<'a>> {
+    if arguments.modes {
+        return vec![Program::Mode("off"), Program::Mode("quorum")];
+    }
     let mut programs = vec![Program::Surus(None)];
     programs.extend(arguments.baseline.as_deref().map(|binary| Program::Surus(Some(binary))));
     programs.push(Program::Patroni(peer_dir));
@@ -132,11 +153,12 @@ fn switchovers(title: &str, sides: &mut [Side], runs: usize, switch: fn(&mut Sid
         pause
     };
     row(&format!("{title}, write pause (s)"), repeat(sides, runs, measure));
-    let columns = sides.len() - 1;
+    let columns = sides.iter().filter(|side| side.is_surus).count();
+    let empty = " – |".repeat(sides.len() + 1 - columns);
     for (k, name) in ["shutdown", "promotion"].into_iter().enumerate() {
         let of = |column| phases.iter().skip(column).step_by(columns).map(|ms| ms[k] / 1000.0);
         let cells = Vec::from_iter((0..columns).map(|column| cell(of(column).collect()).1));
-        println!("| Of which PostgreSQL's {name} (s) | {} | – | – |", cells.join(" | "));
+        println!("| Of which PostgreSQL's {name} (s) | {} |{empty}", cells.join(" | "));
     }
 }
 
@@ -147,14 +169,19 @@ pub fn start(arguments: &Arguments, program: Program) -> (Side, f64) {
 
 /// Prepares a planned cluster for `program`, and returns its default `ttl` and `loop_wait`.
 pub fn configure(cluster: &mut Cluster, program: Program) -> [Duration; 2] {
-    let is_surus = matches!(program, Program::Surus(_));
+    let is_surus = !matches!(program, Program::Patroni(_));
     let [ttl, loop_wait, retry_timeout] = DEFAULT[usize::from(!is_surus)];
-    let dcs = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout});
+    let mut dcs = json!({"ttl": ttl, "loop_wait": loop_wait, "retry_timeout": retry_timeout});
+    match program {
+        Program::Surus(_) => {}
+        Program::Mode(mode) => dcs["synchronous_mode"] = mode.into(),
+        Program::Patroni(_) => dcs["synchronous_mode"] = "off".into(),
+    }
     let file =
         json!({"bootstrap": {"dcs": dcs}, "postgresql": {"basebackup": [{"checkpoint": "fast"}]}});
     (0..3).for_each(|k| cluster.edit(k, &file));
     match program {
-        Program::Surus(None) => {}
+        Program::Surus(None) | Program::Mode(_) => {}
         Program::Surus(Some(binary)) => {
             cluster.nodes.iter_mut().for_each(|node| node.program = binary.into());
         }
@@ -173,7 +200,7 @@ pub fn start_planned(mut cluster: Cluster, program: Program) -> (Side, f64) {
     let seconds = started.elapsed().as_secs_f64();
     cluster.wait_settled(120);
     cluster.make_table();
-    let is_surus = matches!(program, Program::Surus(_));
+    let is_surus = !matches!(program, Program::Patroni(_));
     (Side { cluster, is_surus, ttl, loop_wait }, seconds)
 }
 
@@ -261,11 +288,12 @@ fn daemon_freeze(side: &mut Side) -> Duration {
     Duration::from_millis(write_log.overlap_ms() as u64)
 }
 
-/// Prints a row. `samples` begins with Surus and ends with Patroni.
+/// Prints a row, with the ratio of the last column to the first.
 pub fn row(title: &str, samples: impl IntoIterator<Item = Vec<f64>>) {
     let (medians, cells): (Vec<f64>, Vec<String>) = samples.into_iter().map(cell).unzip();
     let (ours, theirs) = (medians[0], medians[medians.len() - 1]);
-    let ratio = if ours > 0.0 { format!("{:.1}", theirs / ours) } else { "–".into() };
+    let digits = if theirs < 2.0 * ours { 2 } else { 1 };
+    let ratio = if ours > 0.0 { format!("{:.digits$}", theirs / ours) } else { "–".into() };
     println!("| {title} | {} | {ratio} |", cells.join(" | "));
 }
 

@@ -72,7 +72,7 @@ fn hand_over(from: &Cluster, to: &Cluster, program: Program, overlaps: bool) -> 
 fn control(site: &Cluster, program: Program, arguments: &str) -> Child {
     let (path, subcommand) = match program {
         Program::Patroni(dir) => (dir.join("patronictl"), None),
-        Program::Surus(_) => (site.nodes[0].program.clone(), Some("ctl")),
+        Program::Surus(_) | Program::Mode(_) => (site.nodes[0].program.clone(), Some("ctl")),
     };
     let mut command = Command::new(path);
     command.args(subcommand).arg("-c").arg(site.nodes[0].config()).args(arguments.split(' '));

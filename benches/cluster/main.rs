@@ -47,11 +47,12 @@ use load::Load;
 use writers::WriteLog;
 
 #[derive(Parser)]
+#[command(group(clap::ArgGroup::new("comparison").args(["patroni", "modes"])))]
 struct Arguments {
     /// Lease ttl in seconds (minimum 2); Surus's default timings apply if omitted
     #[arg(long)]
     ttl: Option<u32>,
-    /// `synchronous_mode`: off, on or quorum
+    /// Surus's `synchronous_mode`: off, on or quorum. Patroni's is always off
     #[arg(long, default_value = "off")]
     mode: String,
     /// Number of permanent physical slots
@@ -72,27 +73,30 @@ struct Arguments {
     /// Compare with Patroni instead of running scenarios; DIR contains `patroni` and `etcd`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["ttl", "scenarios"])]
     patroni: Option<PathBuf>,
+    /// Like --patroni, but compare the write pauses of Surus in the modes `off` and `quorum`
+    #[arg(long, conflicts_with_all = ["ttl", "scenarios", "baseline", "stalls", "traffic"])]
+    modes: bool,
     /// With --patroni, compare only the memory and CPU time of idle clusters
-    #[arg(long, requires = "patroni")]
+    #[arg(long, requires = "comparison")]
     idle: bool,
     /// With --patroni, compare only switchovers of a large database, with and without pgbench
-    #[arg(long, requires = "patroni", conflicts_with = "idle")]
+    #[arg(long, requires = "comparison", conflicts_with = "idle")]
     loaded: bool,
     /// With --patroni, compare only the longest tolerated stalls; requires root
-    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded"])]
+    #[arg(long, requires = "comparison", conflicts_with_all = ["idle", "loaded"])]
     stalls: bool,
     /// With --patroni, compare only restarts of a primary whose checkpoint takes long
-    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls"])]
+    #[arg(long, requires = "comparison", conflicts_with_all = ["idle", "loaded", "stalls"])]
     restart: bool,
     /// With --patroni, compare only switchovers with and without a lagging replica
-    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls", "restart"])]
+    #[arg(long, requires = "comparison", conflicts_with_all = ["idle", "loaded", "stalls", "restart"])]
     lagging: bool,
     /// With --patroni, compare only handovers between two sites
-    #[arg(long, requires = "patroni")]
+    #[arg(long, requires = "comparison")]
     #[arg(conflicts_with_all = ["idle", "loaded", "stalls", "restart", "lagging"])]
     handover: bool,
     /// With --patroni, also measure this binary of an earlier release
-    #[arg(long, value_name = "FILE", requires = "patroni")]
+    #[arg(long, value_name = "FILE", requires = "comparison")]
     baseline: Option<PathBuf>,
     /// Measure the traffic of idle clusters instead of running scenarios
     #[arg(long, conflicts_with_all = ["ttl", "scenarios", "patroni"])]
@@ -117,7 +121,8 @@ type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 
 fn main() {
     let arguments = Arguments::parse();
-    if let Some(dir) = &arguments.patroni {
+    if arguments.patroni.is_some() || arguments.modes {
+        let dir = &arguments.patroni.clone().unwrap_or_default();
         let run = match (arguments.stalls, arguments.restart) {
             (true, _) => stall::run,
             (_, true) => restart::run,

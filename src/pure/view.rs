@@ -78,6 +78,9 @@ pub struct RaftView {
     pub learners: Vec<RaftId>,
     /// All other members.
     pub peers: Vec<PeerView>,
+    /// The members that no voter hears, if this node holds the lease in a synchronous mode.
+    #[serde(skip)]
+    pub lost: Vec<RaftId>,
     /// Whether, as far as this node knows, a majority confirmed the arbiter within the last `ttl`.
     pub quorum: bool,
     /// The last local time at which this node had evidence of a quorum, or 0 if it never had.

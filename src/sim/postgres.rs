@@ -77,6 +77,8 @@ pub struct Server {
     pub waits: bool,
     /// Whether the server started as a primary or has acknowledged a commit since its promotion.
     pub has_acknowledged: bool,
+    /// The real time in ms at which Surus chose the first synchronous standbys of this server.
+    pub(crate) named_at: Option<Millis>,
     /// Whether the server was started without Surus.
     pub unmanaged: bool,
     /// Set if an operator promoted the server during a pause, until Surus makes it the leader.
@@ -257,6 +259,7 @@ impl Postgres {
             flush_is_due: false,
             waits,
             has_acknowledged: !standby,
+            named_at: None,
             unmanaged: false,
             by_hand: None,
             recovery: recovery::Recovery::default(),

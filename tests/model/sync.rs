@@ -6,8 +6,8 @@
 //! PostgreSQL may apply a setting late. Commits are acknowledged as early as possible.
 //!
 //! At any moment the leader may die, or may be suspended and resume after another leader was
-//! chosen. In one variant, the leader has just taken over in strict mode and no standby is
-//! connected.
+//! chosen. In two variants, the leader has just taken over and no standby is connected.
+mod promotion;
 mod world;
 
 use std::collections::BTreeMap;
@@ -51,8 +51,12 @@ struct SyncModel {
     postgres: PostgresSettings,
 }
 
+fn has_quorum(variant: Variant) -> bool {
+    matches!(variant, Variant::Quorum | Variant::Promoted)
+}
+
 fn config(variant: Variant) -> serde_json::Value {
-    let mode = if variant == Variant::Quorum { json!("quorum") } else { json!(true) };
+    let mode = if has_quorum(variant) { json!("quorum") } else { json!(true) };
     let strict = variant == Variant::TakenOver;
     json!({ "ttl": 3, "loop_wait": 1, "retry_timeout": 1, "synchronous_mode": mode,
         "synchronous_mode_strict": strict })
@@ -321,7 +325,7 @@ impl SyncModel {
         // The most advanced standby is chosen.
         let chosen = may_lead.iter().map(|at| world.standbys[*at].flushed).max();
         let any = may_lead.iter().any(|at| world.standbys[*at].flushed < world.acknowledged);
-        if self.variant == Variant::Quorum {
+        if has_quorum(self.variant) {
             chosen.is_some_and(|at| at < world.acknowledged)
         } else {
             any
@@ -381,8 +385,10 @@ impl Model for SyncModel {
     type Action = Action;
 
     fn init_states(&self) -> Vec<ModelState> {
-        let member = |at: usize| Member { name: NAMES[at].into(), ..Member::default() };
-        let taken_over = self.variant == Variant::TakenOver;
+        let version = || String::from(env!("CARGO_PKG_VERSION"));
+        let member =
+            |at: usize| Member { name: NAMES[at].into(), version: version(), ..Member::default() };
+        let taken_over = matches!(self.variant, Variant::TakenOver | Variant::Promoted);
         let copies = [(String::from("a"), 3)].into();
         let alone = Sync { leader: "a".into(), copies, ..Sync::default() };
         let before = Sync {
@@ -404,7 +410,7 @@ impl Model for SyncModel {
         let wal = u64::from(taken_over);
         let standby = Standby { copy: 7, flushed: wal, streams: !taken_over, parted: taken_over };
         let standbys = [standby.clone(), Standby { copy: 9, flushed: 0, ..standby }];
-        let names = if taken_over { STRICT_PLACEHOLDER } else { "" };
+        let names = if self.variant == Variant::TakenOver { STRICT_PLACEHOLDER } else { "" };
         let poll = Look {
             names: names.into(),
             wal,
@@ -413,7 +419,7 @@ impl Model for SyncModel {
             waits_for: BTreeMap::new(),
             from_the_start: false,
         };
-        vec![ModelState {
+        let world = ModelState {
             log: Log::new(first),
             wal,
             acknowledged: wal,
@@ -425,7 +431,8 @@ impl Model for SyncModel {
             work: Work::None,
             settled: true,
             proposed: Vec::new(),
-        }]
+        };
+        vec![if self.variant == Variant::Promoted { self.promoted(world) } else { world }]
     }
 
     fn actions(&self, _: &ModelState, actions: &mut Vec<Action>) {
@@ -446,6 +453,16 @@ impl Model for SyncModel {
     fn properties(&self) -> Vec<Property<SyncModel>> {
         if self.variant == Variant::TakenOver {
             return self.properties_after_a_failover();
+        }
+        if self.variant == Variant::Promoted {
+            let is_covered = |_: &SyncModel, world: &ModelState| {
+                let has_floor = world.log.head().sync.iter().any(|sync| sync.floor.is_some());
+                has_floor && world.acknowledged == COMMITS_MAX
+            };
+            return vec![
+                promise(),
+                Property::sometimes("the first set covers a commit", is_covered),
+            ];
         }
         vec![
             promise(),
@@ -536,6 +553,18 @@ fn quorum_mode_loses_no_acknowledged_commit() {
 #[test]
 fn failover_to_last_standby_loses_no_acknowledged_commit() {
     check_model(Mutation::None, Variant::TakenOver).assert_properties();
+}
+
+/// Promise P2.
+#[test]
+fn first_set_loses_no_acknowledged_commit() {
+    check_model(Mutation::None, Variant::Promoted).assert_properties();
+    for mutation in [Mutation::NoFloor, Mutation::LateProposal] {
+        assert!(
+            check_model(mutation, Variant::Promoted).discovery(PROMISE).is_some(),
+            "{mutation:?}"
+        );
+    }
 }
 
 #[test]

@@ -12,6 +12,8 @@ const TTL_MS: u64 = 5_000;
 /// The time at which the cluster has settled and the first fault is injected.
 const START_MS: u64 = 20_000;
 const FOREVER_MS: u64 = 600_000;
+/// The longest stall after the loss of a standby's host, with the simulator's slow operations.
+const LOST_MS: u64 = 3_500;
 
 /// Returns a settled cluster in synchronous mode with these additional settings.
 fn cluster(nodes: usize, witnesses: usize, settings: &Value) -> World {
@@ -49,7 +51,7 @@ fn power_off(world: &mut World, node: usize, ms: u64) {
 }
 
 #[test]
-fn commits_resume_within_ttl_and_two_seconds_after_standby_power_loss() {
+fn commits_resume_within_three_seconds_after_standby_power_loss() {
     for (mode, count) in [(json!(true), 1), (json!(true), 2), (json!("quorum"), 2)] {
         for strict in [false, true] {
             let settings = json!({
@@ -61,7 +63,7 @@ fn commits_resume_within_ttl_and_two_seconds_after_standby_power_loss() {
             let standby = synchronous(&world)[0];
             power_off(&mut world, standby, FOREVER_MS);
             let stall = longest_stall(&mut world, START_MS + 2 * TTL_MS);
-            assert!((TTL_MS - 1_500..TTL_MS + 2_000).contains(&stall), "{settings}: {stall} ms");
+            assert!((2_000..LOST_MS).contains(&stall), "{settings}: {stall} ms");
             let now = synchronous(&world);
             assert!(now.len() == 1 && now != [standby], "{settings}: {now:?}");
         }
@@ -180,5 +182,58 @@ fn synchronous_set_is_never_empty_during_planned_stop() {
             let can_lead = |node: &usize| world.hosts[*node].postgres.responds();
             assert!(synchronous(&world).iter().any(can_lead), "{}", world.describe_state());
         }
+    }
+}
+
+/// Returns a cluster of two servers and a witness with the default ttl, its primary and its replica.
+fn pair() -> (World, usize, usize) {
+    let world = cluster(3, 1, &json!({"ttl": 10, "synchronous_mode": "quorum"}));
+    let (primary, standby) = (world.leader().expect("there is a primary"), synchronous(&world)[0]);
+    (world, primary, standby)
+}
+
+/// Promise P10.
+#[test]
+fn only_replica_is_given_up_three_seconds_after_its_host_is_lost() {
+    for (delay_ms, pauses) in [(0, false), (333, false), (666, false), (2_000, true)] {
+        let (mut world, _, standby) = pair();
+        if pauses {
+            inject(&mut world, Fault::Pause { ms: FOREVER_MS });
+        }
+        run_until(&mut world, START_MS + delay_ms);
+        power_off(&mut world, standby, FOREVER_MS);
+        let stall = longest_stall(&mut world, START_MS + 15_000);
+        assert!((2_000..LOST_MS).contains(&stall), "{delay_ms}: {stall} ms");
+    }
+}
+
+/// The replica is the only possible successor in each of these cases. Promises P7 and P8.
+#[test]
+fn only_replica_stays_synchronous_in_faults_that_resemble_its_loss() {
+    type Injection = fn(&mut World, Target, Target);
+    let cases: [(&str, Injection); 8] = [
+        ("primary is cut off", |w, target, _| inject(w, Fault::Isolate { target, ms: 5_000 })),
+        ("primary sleeps", |w, target, _| inject(w, Fault::Sleep { target, ms: 5_000 })),
+        ("primary is frozen", |w, target, _| inject(w, Fault::Freeze { target, ms: 5_000 })),
+        ("disk stalls", |w, target, _| inject(w, Fault::StickDisk { target, ms: 5_000 })),
+        ("primary's daemon", |w, target, _| {
+            inject(w, Fault::KillDaemon { target, back_ms: 4_000 })
+        }),
+        ("replica's daemon", |w, _, target| {
+            inject(w, Fault::KillDaemon { target, back_ms: 6_000 })
+        }),
+        ("short stall", |w, _, target| inject(w, Fault::Isolate { target, ms: 1_500 })),
+        ("all links", |w, primary, standby| {
+            inject(w, Fault::Isolate { target: primary, ms: 4_000 });
+            inject(w, Fault::Isolate { target: standby, ms: 5_000 });
+        }),
+    ];
+    for (name, fault) in cases {
+        let (mut world, primary, standby) = pair();
+        let version = |world: &World| world.checks.state.as_ref().map(|state| state.sync_version);
+        let before = version(&world);
+        fault(&mut world, Target::Node(primary), Target::Node(standby));
+        run_until(&mut world, START_MS + 15_000);
+        assert_eq!(version(&world), before, "{name}");
     }
 }

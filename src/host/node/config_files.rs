@@ -20,7 +20,9 @@ use crate::postgres::recovery::unlogged;
 use overrides::{check_overrides, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use sources::RoleSettings;
+use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical;
+use surus_pure::cluster::sync::first_standbys::NewPrimary;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::dynamic::default_ttl::first_settings;
 use surus_pure::config::{Dynamic, PostgresSettings, SynchronousMode};
@@ -124,7 +126,7 @@ async fn files_in_role(
     let (settings, dynamic) = (context.settings().in_role(role), context.dynamic());
     let sync_names = match standby {
         None => synchronous_standby_names(context, server)?,
-        Some(_) => names_before_promotion(&context.view().cluster, &dynamic).map(str::to_owned),
+        Some(_) => names_of_standby(context, server, &dynamic)?,
     };
     let config_dir = server.config_dir().display().to_string();
     let synchronizes_slots = standby.is_some() && needs_slot_worker(context);
@@ -304,7 +306,7 @@ const SETTING: &str = "synchronous_standby_names";
 /// # Errors
 /// Returns an error if the files cannot be read. Without the names, commits would not wait for any
 /// standby.
-fn synchronous_standby_names(
+pub(crate) fn synchronous_standby_names(
     context: &NodeContext,
     server: &Server,
 ) -> Result<Option<String>, Problem> {
@@ -317,24 +319,48 @@ fn synchronous_standby_names(
     Ok(current.clone())
 }
 
-/// In strict mode, makes a primary that is about to start wait for a synchronous standby, unless
-/// its files name one. This includes the first start of a new cluster.
+/// Returns the value that Surus sets for a standby's synchronous_standby_names, if any. A promotion
+/// keeps the value that it has written, because the replicated state may rely on it.
+fn names_of_standby(
+    context: &NodeContext,
+    server: &Server,
+    dynamic: &Dynamic,
+) -> Result<Option<String>, Problem> {
+    let is_promoted = context.seen.borrow().node_state == Some(State::Promoting);
+    let written = if is_promoted { synchronous_standby_names(context, server)? } else { None };
+    Ok(written.or(names_before_promotion(&context.view().cluster, dynamic).map(str::to_owned)))
+}
+
+/// Makes a primary that is about to start wait for its expected standbys, unless its files name
+/// some. In strict mode it waits in any case, including at the first start of a new cluster.
 ///
 /// # Errors
 /// Returns an error if the files cannot be read.
-pub(crate) fn require_standby_at_start(
+pub(crate) async fn require_standby_at_start(
     context: &NodeContext,
     server: &Server,
 ) -> Result<(), Problem> {
-    let cluster = &context.view().cluster;
-    let dynamic = match cluster.config {
+    let view = context.view();
+    let dynamic = &match view.cluster.config {
         Some(_) => Dynamic::clone(&context.dynamic()),
         None => first_settings(context.first_config().as_ref()),
     };
-    if let Some(wanted) = names_before_promotion(cluster, &dynamic)
-        && synchronous_standby_names(context, server)?.is_none_or(|names| names.is_empty())
+    if dynamic.synchronous_mode == SynchronousMode::Off
+        || synchronous_standby_names(context, server)?.is_some_and(|names| !names.is_empty())
     {
-        *context.sync_names.borrow_mut() = Some(wanted.to_owned());
+        return Ok(());
+    }
+    let timeline = server.control_summary().await?.position().0;
+    let primary = NewPrimary {
+        name: &view.own_name,
+        copy: context.seen.borrow().local_copy.id,
+        sql: &SqlFacts { timeline, ..SqlFacts::default() },
+        cluster: &view.cluster,
+        dynamic,
+        others: &context.reports(&view).running(view.raft.disconnected()),
+    };
+    if let Some(wanted) = primary.setting_at_start() {
+        *context.sync_names.borrow_mut() = Some(wanted);
     }
     Ok(())
 }

@@ -118,13 +118,16 @@ fn config_version(view: &View) -> Option<u64> {
 }
 
 /// Returns the milliseconds (at least 1) until the next HA loop iteration: the earliest of
-/// housekeeping, the lease deadline, the expiry of a report, a retry and a scheduled restart.
+/// housekeeping, the lease deadline, the expiry of a report, a retry, the end of a wait in the
+/// situation, and a scheduled restart.
 fn next_wake(context: &NodeContext, housekeeping_at: u64) -> u64 {
     let now = clock::now();
     let expiry = context.reports(&context.view()).next_expiry().filter(|at| *at > now);
     let housekeeping_at = expiry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
     let retry = context.flows.borrow().retries.sync.due_at(now);
     let housekeeping_at = retry.map_or(housekeeping_at, |at| at.min(housekeeping_at));
+    let review = context.seen.borrow().situations.due_at();
+    let housekeeping_at = review.map_or(housekeeping_at, |at| at.min(housekeeping_at));
     let deadline = context.view().lease.deadline.filter(|at| *at > now);
     let next = deadline.map_or(housekeeping_at, |at| at.min(housekeeping_at)).saturating_sub(now);
     restart_due_in_ms(context).map_or(next, |due| due.min(next)).max(1)

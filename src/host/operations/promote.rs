@@ -91,7 +91,7 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
     }
     server.skip_timelines_by(session.as_deref(), &control, timeline).await?;
     let files = config_files::apply_as_primary(context, &server).await?;
-    sync::apply_before_promotion(context, &server).await?;
+    Box::pin(sync::name_first_standbys(context, &server, timeline)).await?;
     logical::drop_unready(context, &server, timeline).await;
     let first = match context.view().cluster.waits_from_the_start(&context.dynamic()) {
         true => server.next_transaction().await.ok(),

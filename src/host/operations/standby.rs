@@ -7,7 +7,9 @@ use crate::node::health::monitor;
 use crate::node::hooks::callbacks;
 use crate::node::source;
 use crate::operations::start_stop;
+use crate::postgres::Server;
 use surus_pure::operation::{Report, Source, StartAs};
+use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::problem::Problem;
 
 /// Points the standby at another upstream with a reload, or starts it there if it is stopped.
@@ -51,10 +53,25 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
     }
     let files = config_files::files(context, &server, Some(&None)).await?;
     server.reload_with(&files).await?;
-    server.stop_wal_receiver().await?;
+    stop_confirming(context, &server).await?;
     // Supersede the results of earlier polls, whose LSN may not have been final.
     monitor::poll(context, 0).await;
     Ok(Report::Done)
+}
+
+/// Ends the stream of a standby whose files name no upstream, so that it confirms no further commit
+/// of an earlier leader.
+///
+/// PostgreSQL may still start a WAL receiver with the old settings. A receiver is visible before it
+/// reads the password file, so one that appears later cannot log in. Following a member writes its
+/// password again.
+pub(super) async fn stop_confirming(context: &NodeContext, server: &Server) -> Result<(), Problem> {
+    let (view, config) = (context.view(), context.postgresql()?);
+    let sets = std::iter::successors(view.cluster.sync.as_ref(), |set| set.before.as_deref());
+    let leaders = sets.filter_map(|set| view.cluster.member_named(&set.leader)?.1.host_port());
+    let lines = leaders.map(|address| pgpass(&config.replication, &address)).collect();
+    server.remove_from_passfile(lines).await?;
+    server.stop_wal_receiver().await
 }
 
 #[cfg(test)]

@@ -139,7 +139,7 @@ async fn start_or_await(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
     .await?;
     match standby {
         Some(source) => prepare_former_primary(context, &server, source.is_some()).await?,
-        None => config_files::require_standby_at_start(context, &server)?,
+        None => config_files::require_standby_at_start(context, &server).await?,
     }
     let version = context.seen.borrow().versions.dynamic;
     let mut files = config_files::files(context, &server, standby).await?;

@@ -2,16 +2,22 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use tokio::sync::oneshot;
 use tracing::Level;
 
+use super::standby;
+use crate::consensus::Propose;
+use crate::log::warn_once::OrUnknown;
 use crate::log::{self, PLANNED_OUTAGE_MS};
 use crate::node::NodeContext;
 use crate::node::config_files;
 use crate::node::health::monitor;
 use crate::postgres::Server;
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::sync::first_standbys::{APPLY_MS, FirstSetting, NewPrimary};
 use surus_pure::cluster::sync::{
-    LEAVE_MS, STRICT_PLACEHOLDER, commits_wait_for, must_leave_before_stop, names_before_promotion,
+    LEAVE_MS, STRICT_PLACEHOLDER, commits_wait_for, lacks_standbys, must_leave_before_stop,
     waits_for_absent_standbys, waits_for_nobody,
 };
 use surus_pure::config::SynchronousMode;
@@ -45,35 +51,97 @@ pub async fn set_names(context: &Rc<NodeContext>, value: String) -> Result<Repor
     done.map(|()| Report::Done)
 }
 
-/// In strict mode, makes a standby's commits wait for a synchronous standby before it is promoted.
-/// A standby normally has the setting already, but not in a standby cluster or directly after a
-/// change of the mode.
+/// Makes the first commits of a standby that is about to be promoted wait for synchronous standbys,
+/// and proposes them as the set. `reserved` is the timeline of the promotion.
 ///
 /// # Errors
-/// Returns an error if the setting does not take effect, which must prevent the promotion.
-pub(super) async fn apply_before_promotion(
-    context: &NodeContext,
+/// Returns an error if a binding setting does not take effect, which must prevent the promotion.
+pub(super) async fn name_first_standbys(
+    context: &Rc<NodeContext>,
     server: &Server,
+    reserved: u32,
 ) -> Result<(), Problem> {
-    let wanted = names_before_promotion(&context.view().cluster, &context.dynamic());
-    let sql = context.seen.borrow().server.sql.clone();
-    let is_missing = |wanted: &&str| {
-        sql.is_none_or(|sql| sql.in_recovery && sql.synchronous_standby_names != *wanted)
-    };
-    let Some(wanted) = wanted.filter(is_missing) else { return Ok(()) };
-    let upstream = context.flows.borrow().upstream_in_use().flatten();
-    server.reload_with(&config_files::files(context, server, Some(&upstream)).await?).await?;
-    server.await_setting(SETTING, wanted, APPLY_TIMEOUT).await?;
-    // Commits wait only after the checkpointer has read the setting, which precedes a restartpoint.
-    server.checkpoint_in(server.preemptive_session().await?, "CHECKPOINT").await
+    let is_primary = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
+    if is_primary || context.dynamic().synchronous_mode == SynchronousMode::Off {
+        return Ok(());
+    }
+    let written = config_files::synchronous_standby_names(context, server)?;
+    let mut applied = None;
+    if let Some(first) =
+        as_new_primary(context, |it| it.setting_before_promotion(written.as_deref()))
+    {
+        applied = apply_before_promotion(context, server, &first).await?.then_some(first.value);
+    }
+    if applied.is_some() && as_new_primary(context, |it| it.may_confirm_to_previous_leader()) {
+        let stopped = standby::stop_confirming(context, server).await;
+        applied = applied.filter(|_| stopped.or_unknown("stop the WAL receiver").is_some());
+        monitor::poll(context, 0).await;
+    }
+    if let Some(command) = as_new_primary(context, |it| it.first_set(applied.as_deref(), reserved))
+    {
+        // The entry is committed during the promotion. If it is lost, the usual steps replace it.
+        context.consensus.do_send(Propose(command, oneshot::channel().0));
+    }
+    Ok(())
 }
 
-/// Waits briefly until a new primary in a synchronous mode names a standby. An immediate checkpoint
+/// Calls `decide` with the last poll of the local server. Without a poll, no replica is expected.
+fn as_new_primary<T>(context: &NodeContext, decide: impl FnOnce(NewPrimary) -> T) -> T {
+    let (view, dynamic) = (context.view(), context.dynamic());
+    let (sql, copy) = {
+        let seen = context.seen.borrow();
+        (seen.server.sql.clone(), seen.local_copy.id)
+    };
+    // The operator's own setting is about to select asynchronous mode.
+    let is_overridden =
+        |sql: &SqlFacts| dynamic.has_default_mode && sql.has_own_standby_names == Some(true);
+    let mut others = context.reports(&view).running(view.raft.disconnected());
+    others.retain(|_| sql.as_ref().is_some_and(|sql| !is_overridden(sql)));
+    let (name, cluster, sql) = (&view.own_name, &view.cluster, &sql.unwrap_or_default());
+    decide(NewPrimary { name, copy, sql, cluster, dynamic: &dynamic, others: &others })
+}
+
+/// Writes the setting of a standby, and polls it. Returns false if the placeholder has replaced the
+/// value, because a value that names standbys implies that the checkpointer has read it.
+async fn apply_before_promotion(
+    context: &Rc<NodeContext>,
+    server: &Server,
+    first: &FirstSetting,
+) -> Result<bool, Problem> {
+    let write = async |value: &str| {
+        *context.sync_names.borrow_mut() = Some(value.to_owned());
+        let upstream = context.flows.borrow().upstream_in_use().flatten();
+        server.reload_with(&config_files::files(context, server, Some(&upstream)).await?).await
+    };
+    write(&first.value).await?;
+    let is_read = match server.await_setting(SETTING, &first.value, APPLY_TIMEOUT).await {
+        Ok(()) => {
+            let reload = server.reload_checkpointer(Duration::from_millis(APPLY_MS));
+            tokio::join!(reload, monitor::poll(context, 0)).0
+        }
+        Err(problem) if first.is_binding => return Err(problem),
+        Err(problem) => Err(problem),
+    };
+    if is_read.or_unknown("check that commits will wait for a standby") == Some(true) {
+        return Ok(true);
+    }
+    if first.is_binding {
+        // The checkpointer reads the setting before a restartpoint.
+        server.checkpoint_in(server.preemptive_session().await?, "CHECKPOINT").await?;
+    } else {
+        tracing::info!("the checkpointer is busy, so the first commits may not wait for a standby");
+        write(STRICT_PLACEHOLDER).await?;
+    }
+    Ok(first.is_binding)
+}
+
+/// Waits briefly until a new primary in a synchronous mode has its standbys. An immediate checkpoint
 /// must not begin earlier, because the checkpointer reads no setting until it has finished.
 pub(super) async fn await_first_standby(context: &NodeContext) {
     let names_nobody = || {
         let seen = context.seen.borrow();
-        seen.server.sql.as_ref().is_some_and(|sql| waits_for_nobody(&sql.synchronous_standby_names))
+        let mut polls = seen.server.sql.iter();
+        polls.any(|sql| waits_for_nobody(&sql.synchronous_standby_names) || lacks_standbys(sql))
     };
     let named = async {
         while context.dynamic().synchronous_mode != SynchronousMode::Off && names_nobody() {

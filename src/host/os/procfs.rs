@@ -276,8 +276,17 @@ pub(crate) fn parent(pid: i32) -> Result<Option<i32>, Problem> {
     stat_field(pid, 4)
 }
 
-/// Returns a numeric field of /proc/PID/stat. Fields are numbered from 1 as in the manual page, and
-/// `number` must be at least 4.
+/// Returns true if the process is in an interruptible sleep. A signal ends such a sleep before
+/// `kill` returns.
+///
+/// # Errors
+/// Returns an error if the process cannot be inspected.
+pub(crate) fn is_sleeping(pid: i32) -> Result<bool, Problem> {
+    Ok(stat_field(pid, 3)? == Some('S'))
+}
+
+/// Returns a field of /proc/PID/stat. Fields are numbered from 1 as in the manual page, and
+/// `number` must be at least 3.
 fn stat_field<T: std::str::FromStr>(pid: i32, number: usize) -> Result<Option<T>, Problem> {
     read(pid, "stat")?.map(|stat| field_of(pid, &stat, number)).transpose()
 }

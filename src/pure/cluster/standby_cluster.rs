@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 use super::facts::RemoteFacts;
 use super::facts::sql::SqlFacts;
 use super::state::command::Outcome;
-use super::state::{ClusterState, PromotionOrder, Standby, Status};
+use super::state::{ClusterState, PromotionOrder, Standby, Status, Sync};
 use crate::config::{Dynamic, StandbyCluster, SynchronousMode};
 use crate::problem::{Problem, problem};
 use handover::Token;
@@ -133,7 +133,8 @@ impl ClusterState {
     fn reset_sync_set_to_leader(&mut self, index: u64) {
         // Versions without node keys retain the set, and all members must compute the same state.
         let has_keys = self.has_keys();
-        let Some(old) = self.sync.take_if(|sync| has_keys && sync.timeline == 0) else { return };
+        let is_named = |sync: &mut Sync| has_keys && sync.timeline == 0 || sync.is_first();
+        let Some(old) = self.sync.take_if(is_named) else { return };
         let leader = old.leader.clone();
         let copy = old.copies.get(&leader).copied();
         self.sync = Some(old.granted(leader, copy, self.timeline));

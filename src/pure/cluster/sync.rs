@@ -6,10 +6,12 @@
 //! PostgreSQL has started to wait for it.
 mod candidates;
 pub mod confirmation;
+pub mod first_standbys;
 mod former_leader;
 pub mod inherited;
 pub mod local_commits;
 mod quorum;
+pub(crate) mod reconnection;
 pub mod removal;
 mod sites;
 pub mod stalled;
@@ -49,11 +51,12 @@ pub fn names_before_promotion(cluster: &ClusterState, dynamic: &Dynamic) -> Opti
     cluster.waits_from_the_start(dynamic).then_some(STRICT_PLACEHOLDER)
 }
 
-/// Returns true if the replicated synchronous set contains standbys that this leader named. The
-/// leader must then not be promoted again under the same lease, because it initially waits for no
-/// standby and only the next grant reduces the set to the leader.
+/// Returns true if the replicated synchronous set contains standbys that this leader named as a
+/// primary. The leader must then not be promoted again under the same lease, because its first
+/// commits need not wait for them and only the next grant reduces the set to the leader.
 pub fn sync_set_has_standbys_of(leader: &str, cluster: &ClusterState) -> bool {
-    let is_its = |sync: &Sync| sync.leader == leader && !sync.sync_standby.is_empty();
+    let is_its =
+        |sync: &Sync| sync.leader == leader && !sync.sync_standby.is_empty() && !sync.is_first();
     // A cluster without node keys keeps the set at that grant too, and would stay leaderless.
     cluster.has_keys() && cluster.sync.as_ref().is_some_and(is_its)
 }
@@ -82,7 +85,7 @@ pub fn waits_for_absent_standbys(sql: &SqlFacts) -> bool {
 }
 
 /// Returns true if an ordinary commit would wait, because too few of its standbys are connected.
-pub(crate) fn lacks_standbys(sql: &SqlFacts) -> bool {
+pub fn lacks_standbys(sql: &SqlFacts) -> bool {
     let connected = sql.replication.iter().filter(|row| row.sync_state != "async").count();
     !local_commits::skips_standbys(&sql.synchronous_commit)
         && sync_standby_names::read(&sql.synchronous_standby_names)
@@ -135,15 +138,16 @@ pub fn next_step(
     let stays = |facts: &&Facts| !cluster.removing_alive.contains(&facts.raft_id);
     let unheard = unheard(leader, cluster, members);
     let members: Vec<&Facts> = members.iter().copied().chain(&unheard).filter(stays).collect();
-    let mut copies: BTreeMap<String, CopyId> =
-        members.iter().map(|facts| (facts.name.clone(), facts.copy)).collect();
-    copies.insert(leader.to_string(), copy);
-    copies.retain(|_, copy| *copy != 0);
-    let inputs = SyncInputs { leader, cluster, dynamic, sql, members: &members, copies };
+    let inputs = SyncInputs::new((leader, copy), cluster, dynamic, sql, &members);
     // The leader was still a primary when it was granted the lease again, and stays on its
     // timeline. According to the Raft log it has not started to lead, so the previous set would
     // apply again regardless of the commits that only the leader has.
     if inputs.logged().is_some_and(|sync| sync.timeline > sql.timeline) {
+        return inputs.publish(&BTreeSet::new(), 0);
+    }
+    // The set of a new cluster does not record the leader's copy yet.
+    let lacks_copy = |sync: &Sync| *sync == Sync { leader: leader.to_owned(), ..Sync::default() };
+    if dynamic.safe_defaults && copy != 0 && inputs.logged().is_some_and(lacks_copy) {
         return inputs.publish(&BTreeSet::new(), 0);
     }
     let counts_quorum = inputs.logged().is_some_and(|sync| sync.quorum > 0);
@@ -154,7 +158,21 @@ pub fn next_step(
     step.or_else(|| local_commits::next_step(&inputs))
 }
 
-impl SyncInputs<'_> {
+impl<'a> SyncInputs<'a> {
+    fn new(
+        (leader, copy): (&'a str, CopyId),
+        cluster: &'a ClusterState,
+        dynamic: &'a Dynamic,
+        sql: &'a SqlFacts,
+        members: &'a [&'a Facts],
+    ) -> SyncInputs<'a> {
+        let mut copies: BTreeMap<String, CopyId> =
+            members.iter().map(|facts| (facts.name.clone(), facts.copy)).collect();
+        copies.insert(leader.to_string(), copy);
+        copies.retain(|_, copy| *copy != 0);
+        SyncInputs { leader, cluster, dynamic, sql, members, copies }
+    }
+
     /// Returns the replicated synchronous set if it belongs to this leader.
     fn logged(&self) -> Option<&Sync> {
         self.cluster.sync.as_ref().filter(|sync| sync.leader == self.leader)
@@ -222,7 +240,8 @@ impl SyncInputs<'_> {
             copies: copies.map(|(name, copy)| (name.clone(), *copy)).collect(),
             ..Sync::default()
         };
-        local_commits::recorded_in(self, set)
+        let floor = first_standbys::remaining_floor(self, &set);
+        local_commits::recorded_in(self, Sync { floor, ..set })
     }
 
     /// Returns true if the replicated set records this member's current copy ID, or none.

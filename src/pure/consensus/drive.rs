@@ -30,6 +30,7 @@ impl Consensus {
         self.maintain_membership();
         self.drain();
         self.update_targets();
+        self.silence.update(&context_of!(self), &mut self.out, &self.gossip, self.raft.voters());
     }
 
     fn repeat_release(&mut self) {

@@ -149,6 +149,7 @@ impl Consensus {
         Derived {
             last_leader: seen.last_leader(cluster),
             lacks_quorum,
+            unheard: self.silence.unheard().into(),
             candidacy,
             raft_log_hangs: stuck_since.is_some_and(|at| now >= at + ttl_ms.max(STUCK_MS_MIN)),
             has_outdated_record: self.requests.has_outdated_record(),

@@ -154,6 +154,7 @@ impl Membership {
             self.transfer_away_from_holder(ctx, tools);
         } else {
             self.transfer_away_from_holders_site(ctx, tools);
+            self.transfer_away_from_only_standby(ctx, tools);
         }
     }
 
@@ -250,6 +251,17 @@ impl Membership {
         if is_other && self.may_transfer_again(ctx) && should_leave() {
             let is_suitable =
                 |id| votes::is_apart_from_holder(ctx, id) && self.reach.is_as_good(ctx, id);
+            let best = successor(ctx, tools, is_suitable);
+            self.transfer(ctx, tools, best);
+        }
+    }
+
+    /// Moves the arbiter role from the only synchronous standby to a witness, if possible.
+    fn transfer_away_from_only_standby(&mut self, ctx: &Context, tools: &mut MembershipTools) {
+        if self.may_transfer_again(ctx) {
+            let gossip = tools.gossip;
+            let is_suitable =
+                |id| votes::should_yield_to(ctx, gossip, id) && self.reach.is_as_good(ctx, id);
             let best = successor(ctx, tools, is_suitable);
             self.transfer(ctx, tools, best);
         }

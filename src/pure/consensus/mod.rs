@@ -39,6 +39,7 @@ use membership::self_requests::Requests;
 use peers::dial_targets::Targets;
 use peers::gossip::Gossip;
 use peers::relayed::Relayed;
+use peers::silence::Silence;
 use raft::group::Group;
 use tick_schedule::Idle;
 use view::ViewSources;
@@ -68,6 +69,8 @@ pub struct Consensus {
     gossip: Gossip,
     /// Reports of members that only the arbiter reaches.
     relayed: Relayed,
+    /// The members that this node does not hear.
+    silence: Silence,
     /// This node's requests to the Raft group.
     requests: Requests,
     targets: Targets,
@@ -129,6 +132,7 @@ impl Consensus {
             joining,
             gossip: Gossip::new(id),
             relayed: Relayed::default(),
+            silence: Silence::default(),
             requests: Requests::default(),
             targets: Targets::default(),
             holder: Holder::new(&options.founding_record, now),
@@ -266,6 +270,11 @@ impl Consensus {
         members.filter(|id| *id != self.id() && !self.gossip.is_connected(*id))
     }
 
+    /// Returns the members that no voter hears, if this node holds the lease.
+    pub fn lost(&self) -> &[RaftId] {
+        self.silence.lost()
+    }
+
     pub fn founding_record(&self) -> &FoundingRecord {
         self.joining.record()
     }
@@ -354,6 +363,7 @@ impl Consensus {
             raft: &self.raft,
             gossip: &self.gossip,
             relayed: &self.relayed,
+            lost: self.lost(),
             joining: &self.joining,
             holder: &self.holder,
             arbiter: self.arbiter.as_ref().map(|arbiter| &arbiter.lease),

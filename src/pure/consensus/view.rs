@@ -21,6 +21,8 @@ pub struct ViewSources<'a> {
     pub gossip: &'a Gossip,
     /// Reports of members that only the arbiter reaches.
     pub relayed: &'a Relayed,
+    /// The members that no voter hears.
+    pub lost: &'a [RaftId],
     /// The progress in forming or joining a cluster.
     pub joining: &'a Joining,
     /// The holder's side of the lease.
@@ -82,6 +84,7 @@ impl ViewSources<'_> {
             voters: group.voters().to_vec(),
             learners: group.learners(),
             peers: self.peer_views(),
+            lost: self.lost.to_vec(),
             quorum: self.raft.has_quorum(self.now, self.ctx.ttl_ms()),
             quorum_at: self.raft.quorum_at(),
             ..RaftView::default()

@@ -87,6 +87,16 @@ impl<'a> Reports<'a> {
         self.received.keys().filter(|id| **id != self.own).filter_map(|id| self.get(*id)).collect()
     }
 
+    /// Returns the reports of the other members that are known to be running: they are not
+    /// `disconnected`, and have missed no report.
+    pub fn running(self, disconnected: impl IntoIterator<Item = RaftId>) -> Vec<&'a Facts> {
+        let absent: Vec<RaftId> = disconnected.into_iter().chain([self.own]).collect();
+        let limit_ms = self.ttl_ms.min(2 * POLL_MS_MAX);
+        let reports = self.received.iter().filter(|(id, _)| !absent.contains(id));
+        let recent = reports.filter(|(_, report)| report.is_current(self.as_of, limit_ms));
+        recent.map(|(_, report)| &*report.facts).collect()
+    }
+
     /// Returns the other members that have no unexpired report.
     pub fn absent(self, cluster: &ClusterState) -> BTreeSet<RaftId> {
         let members = cluster.members.keys().copied();

@@ -123,6 +123,7 @@ pub struct Checks {
     pub(crate) lineage: lineage::Lineage,
     pub(crate) rollout: safety::rollout_stops::Stops,
     pub(crate) lease_end: LeaseEnd,
+    pub(crate) readiness: safety::durability::first_commit::Readiness,
     /// The running long steps, by node.
     pub(crate) long_steps: BTreeMap<usize, Watch>,
     write_pause: pause_account::Account,

@@ -74,6 +74,10 @@ fn watch_log(world: &mut World) {
     }
     single_bootstrap::identity(&mut world.checks, state.system_identifier());
     match state.sync.as_ref().map_or(0, |sync| sync.quorum as usize) {
+        // Such a set makes no claim about earlier commits. `leader_completeness` checks its use.
+        _ if state.sync.as_ref().is_some_and(|sync| sync.floor.is_some()) => {
+            world.checks.synchronous.clear();
+        }
         0 => durability::synchronous_set(world, synchronous_set(&state)),
         quorum => durability::synchronous_quorum(world, synchronous_set(&state), quorum),
     }

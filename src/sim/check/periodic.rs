@@ -2,14 +2,16 @@
 //! and changes that have no cause.
 use super::active_faults;
 use super::liveness::{
-    bounded_cost, commit_progress, idle_log, lease_grant, long_steps, poolers, quiescence, restore,
-    second_site, silent_standby, successor, votes, write_pause,
+    absent_standby, bounded_cost, commit_progress, idle_log, lease_grant, long_steps, poolers,
+    quiescence, restore, second_site, silent_standby, successor, votes, write_pause,
 };
+use super::safety::durability::first_commit;
 use super::safety::{health_checks, patience};
 use crate::engine::world::World;
 
 pub fn check(world: &mut World) {
     active_faults::watch(world);
+    first_commit::watch(world);
     restore::watch_second_primaries(world);
     let finding = patience::ended_needlessly(world);
     world.checks.record("P9", finding);
@@ -34,6 +36,8 @@ pub fn check(world: &mut World) {
     let finding = lease_grant::grant_is_overdue(world);
     world.checks.record("P7", finding);
     let finding = commit_progress::stuck_commit(world).or(write_pause::needless_wait(world));
+    world.checks.record("P10", finding);
+    let finding = absent_standby::awaited_too_long(world);
     world.checks.record("P10", finding);
     let finding = silent_standby::stays_synchronous(world);
     world.checks.record("I-QC", finding);

@@ -138,7 +138,7 @@ pub fn sql(host: &Host, ctx: &Context) -> Option<SqlFacts> {
         replay_conflict: server.recovery.blocker() == Some(Blocker::Conflict),
         replication: walsenders(postgres, ctx),
         synchronous_standby_names: cluster.synchronous_standby_names.clone(),
-        has_local_commits: ctx.plan.environment.local_commits && !recovers,
+        has_local_commits: ctx.plan.environment.local_commits && (!recovers || server.waits),
         names_are_ours: !cluster.synchronous_standby_names.is_empty(),
         has_own_standby_names: Some(false),
         slots: cluster.slots.rows(),

@@ -190,7 +190,7 @@ fn publish(
     };
     let (mut sql, now) = (sql.filter(|_| host.postgres.runs()), host.local(&world.ctx));
     if let Some((sql, daemon)) = sql.as_mut().zip(host.daemon.as_mut()) {
-        let (core, reports) = (&daemon.core, daemon.core.reports(now).all());
+        let (core, reports) = (&daemon.core, (daemon.core.reports(now).all(), daemon.core.lost()));
         daemon.confirmations.mark(now, core.dynamic().ttl_ms, core.cluster(), reports, sql);
     }
     host.polls.facts_serial += 1;

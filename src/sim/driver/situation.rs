@@ -87,11 +87,19 @@ pub(super) fn unrestricted(
 /// Builds this node's situation for the current inputs `basis`, and starts the work that it waits
 /// for. Returns `None` if no daemon is running, or if it could not write its journal.
 pub(super) fn build(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Built> {
+    let was_due_at = host.daemon.as_ref()?.situations.due_at();
     let built = run_builder(host, ctx, basis)?;
+    let due_at = host.daemon.as_ref()?.situations.due_at();
+    if let Some(at) = due_at.filter(|_| due_at != was_due_at) {
+        let wait = ctx.until_local(host.clock, at.saturating_sub(host.local(ctx)));
+        ctx.for_daemon(host.at, wait, DaemonEvent::Notify);
+    }
     for inquiry in &built.inquiries {
         let event = match *inquiry {
             Inquiry::Poll => DaemonEvent::Fresh { round: 0 },
             Inquiry::Report(id) => DaemonEvent::Input(Box::new(Input::AskMember { id })),
+            // A simulated standby does not sleep between its attempts to connect.
+            Inquiry::Reconnect => continue,
         };
         ctx.for_daemon(host.at, 0, event);
     }
@@ -116,6 +124,7 @@ fn run_builder(host: &mut Host, ctx: &mut Context, basis: &Basis) -> Option<Buil
         has_adoption_obstacle: false,
         delayed_sync_step: daemon.retries.sync.delayed_step(readings.now),
         polls,
+        running: daemon.core.reports(readings.now).running(daemon.core.disconnected()),
     };
     let member = Member {
         state: if is_node_flow { state } else { None },

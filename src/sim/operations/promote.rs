@@ -1,6 +1,6 @@
 //! Simulates `Promote` and `RunPrePromote`.
 use super::data_directory::adopt_if_ours;
-use super::start_stop::{self, standby_sync_names};
+use super::{start_stop, sync};
 use crate::engine::context::Context;
 use crate::engine::event::HostEvent;
 use crate::model::daemon::Progress::{self, Again, Done};
@@ -68,6 +68,7 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
             let step = (Kind::Promotion, Worker::Server(generation));
             ctx.begin_step(host.at, step, work.requested_at, None);
         }
+        sync::name_first_standbys(host, work, wanted, ctx);
         request_promotion(host, wanted, ctx);
     } else if host.postgres.responds() && std::mem::take(&mut work.promotes_again) {
         if let Some(progress) = unless_guarded(host, ctx) {
@@ -89,7 +90,6 @@ fn is_refused(ctx: &mut Context) -> bool {
 }
 
 fn request_promotion(host: &mut Host, wanted: u32, ctx: &mut Context) {
-    wait_from_the_start(host, ctx);
     let Some(server) = &mut host.postgres.server else { return };
     (server.next_timeline, server.is_promoted) = (wanted, true);
     let took = ctx.rng.between(50, 900);
@@ -140,26 +140,6 @@ fn has_led(host: &Host, reserved: u32, ctx: &Context) -> bool {
         has_led_before(core.cluster(), &host.name, reserved, own)
             || Evidence::of(&core.view(host.local(ctx))).has_led(reserved, (own, end))
     })
-}
-
-/// Makes commits wait from the moment of promotion in strict mode. A standby has the placeholder
-/// name from startup, but if the mode was enabled later, its checkpointer may read it late.
-fn wait_from_the_start(host: &mut Host, ctx: &mut Context) {
-    let names = standby_sync_names(host);
-    let cluster = host.postgres.cluster_mut().filter(|_| !names.is_empty());
-    let Some(cluster) = cluster else { return };
-    let is_changed = cluster.synchronous_standby_names != names;
-    names.clone_into(&mut cluster.synchronous_standby_names);
-    let Some(server) = &mut host.postgres.server else { return };
-    // Draw even if the setting is unchanged, so that strict-mode seeds keep their scenarios.
-    let late = ctx.plan.reload_ms_max;
-    let is_late = late != 0 && ctx.rng.in_thousand(250);
-    server.waits = !(is_late && is_changed);
-    if is_late {
-        let event = HostEvent::NamesInForce { generation: server.generation };
-        let wait = ctx.rng.between(0, 2 * late);
-        ctx.on_host(host.at, wait, event);
-    }
 }
 
 /// Records whether commits waited for standbys before any was acknowledged. Only the incarnation

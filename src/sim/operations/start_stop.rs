@@ -1,6 +1,6 @@
 //! Simulates `StartPostgres`, `StopPostgres`, `Checkpoint`, `WriteBuffers` and `ShipWal`.
 use super::data_directory::adopt_if_ours;
-use super::guard;
+use super::{guard, sync};
 use crate::driver::long_step::{prolong, record_progress};
 use crate::driver::supervision::VERSION;
 use crate::driver::{facts, senders, supervision, wal_sources};
@@ -24,6 +24,7 @@ use surus_pure::cluster::stop::{StopLimits, writes_buffers_first};
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::Dynamic;
 use surus_pure::consensus::io::Input;
+use surus_pure::flow::node::State;
 use surus_pure::flow::planned_stop::Outcome;
 use surus_pure::node::standby::archive_bypass::Start;
 use surus_pure::node::standby::recovery::start_gives_way;
@@ -176,9 +177,13 @@ fn begin(
     if standby {
         install(host);
         let names = standby_sync_names(host);
-        if let Some(cluster) = host.postgres.cluster_mut() {
+        // A promotion keeps the setting that it has written.
+        let is_promoted = host.state() == Some(State::Promoting);
+        if let Some(cluster) = host.postgres.cluster_mut().filter(|_| !is_promoted) {
             names.clone_into(&mut cluster.synchronous_standby_names);
         }
+    } else {
+        sync::require_standby_at_start(host, ctx);
     }
     let Some(generation) = host.postgres.start(standby, upstream) else {
         return Progress::failed("there is no complete data directory");
@@ -187,6 +192,7 @@ fn begin(
         wal_sources::write_at_start(host, source.as_ref(), ctx);
     }
     work.generation = Some(generation);
+    host.postgres.server.iter_mut().for_each(|it| it.named_at = (!standby).then_some(ctx.now));
     host.guard.notice_server(ctx);
     ctx.begin_step(host.at, (Kind::Recovery, Worker::Server(generation)), work.requested_at, None);
     let ready = ctx.rng.between(100, ctx.plan.start_ms_max);
@@ -211,7 +217,7 @@ fn check_lost_wal(host: &Host, ctx: &mut Context) -> Option<Progress> {
 }
 
 /// Returns the synchronous_standby_names of this node's server while it is a standby.
-pub fn standby_sync_names(host: &Host) -> &'static str {
+fn standby_sync_names(host: &Host) -> &'static str {
     let core = host.daemon.as_ref().map(|daemon| &daemon.core);
     let names = core.and_then(|core| names_before_promotion(core.cluster(), core.dynamic()));
     names.unwrap_or_default()

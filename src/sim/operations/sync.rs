@@ -1,17 +1,21 @@
 //! Simulates `SetSynchronousStandbyNames`, which finishes when the setting is effective, and
-//! `LeaveSynchronousSet`, which finishes when the setting no longer lists this node.
-use crate::driver::{facts, monitor};
+//! `LeaveSynchronousSet`, which finishes when the setting no longer lists this node. Also chooses
+//! the first setting of a new primary.
+use crate::driver::{facts, monitor, wal_sources};
 use crate::engine::context::Context;
-use crate::engine::event::HostEvent;
+use crate::engine::event::{DaemonEvent, HostEvent};
 use crate::engine::world::World;
 use crate::model::daemon::Progress::{self, Again, Done};
 use crate::model::daemon::Work;
 use crate::model::host::Host;
 use crate::postgres::commits;
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::sql::SqlFacts;
+use surus_pure::cluster::sync::first_standbys::{FirstSetting, NewPrimary};
 use surus_pure::cluster::sync::{
     LEAVE_MS, STRICT_PLACEHOLDER, commits_wait_for, must_leave_before_stop, waits_for_nobody,
 };
+use surus_pure::consensus::io::Input;
 use surus_pure::operation::Report;
 
 /// The interval between checks of whether commits wait, in ms.
@@ -49,6 +53,63 @@ pub fn set_names(world: &mut World, at: usize, work: &Work, value: &str) -> Prog
     commits::release(world, at);
     monitor::poll_immediately(world, at, 0); // the next decision sees the effective value
     Done(Report::Done)
+}
+
+/// Calls `decide` for the holder whose server has the facts `sql`.
+fn as_new_primary<T>(
+    host: &Host,
+    sql: Option<SqlFacts>,
+    ctx: &Context,
+    decide: impl FnOnce(NewPrimary) -> Option<T>,
+) -> Option<T> {
+    let (core, copy) = (&host.daemon.as_ref()?.core, host.postgres.cluster()?.copy);
+    let mut others = core.reports(host.local(ctx)).running(core.disconnected());
+    others.retain(|_| sql.is_some());
+    let (cluster, dynamic, sql) = (core.cluster(), core.dynamic(), &sql.unwrap_or_default());
+    decide(NewPrimary { name: &host.name, copy, sql, cluster, dynamic, others: &others })
+}
+
+/// Makes a primary that is about to start wait for its expected standbys, unless it names some.
+pub(super) fn require_standby_at_start(host: &mut Host, ctx: &Context) {
+    let cluster = host.postgres.cluster().filter(|it| it.synchronous_standby_names.is_empty());
+    let Some(timeline) = cluster.map(|cluster| cluster.wal.timeline()) else { return };
+    let sql = Some(SqlFacts { timeline, ..SqlFacts::default() });
+    let wanted = as_new_primary(host, sql, ctx, |it| it.setting_at_start());
+    if let Some((cluster, wanted)) = host.postgres.cluster_mut().zip(wanted) {
+        cluster.synchronous_standby_names = wanted;
+    }
+}
+
+/// Makes the first commits of a standby that is about to be promoted wait for synchronous standbys,
+/// and proposes them as the set. The checkpointer may read a new setting late.
+pub(super) fn name_first_standbys(host: &mut Host, work: &Work, reserved: u32, ctx: &mut Context) {
+    let poll = |host: &Host, ctx: &Context| facts::sql(host, ctx).filter(|_| !host.query_fails);
+    let written = host.postgres.cluster().map(|cluster| &*cluster.synchronous_standby_names);
+    let first =
+        as_new_primary(host, poll(host, ctx), ctx, |it| it.setting_before_promotion(written));
+    let Some(server) = &mut host.postgres.server else { return };
+    server.named_at = Some(ctx.now);
+    let mut applied = None;
+    if let Some(FirstSetting { value, is_binding }) = first {
+        let late = ctx.plan.reload_ms_max;
+        let is_late = !is_binding && late != 0 && ctx.rng.in_thousand(250);
+        if is_late {
+            let event = HostEvent::NamesInForce { generation: server.generation };
+            let wait = ctx.rng.between(0, 2 * late);
+            ctx.on_host(host.at, wait, event);
+        }
+        server.waits |= !is_late;
+        applied = (!is_late).then_some(value);
+        let Some(cluster) = host.postgres.cluster_mut() else { return };
+        cluster.synchronous_standby_names = applied.clone().unwrap_or(STRICT_PLACEHOLDER.into());
+        // The files of a promotion name no upstream.
+        wal_sources::write(host, None, ctx);
+    }
+    let first_set = |it: NewPrimary| it.first_set(applied.as_deref(), reserved);
+    if let Some(command) = as_new_primary(host, poll(host, ctx), ctx, first_set) {
+        let input = Box::new(Input::Propose { ticket: work.token, command });
+        ctx.for_daemon(host.at, 0, DaemonEvent::Input(input));
+    }
 }
 
 /// Finishes when commits no longer wait for this standby.

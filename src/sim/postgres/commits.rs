@@ -3,7 +3,8 @@
 //! A commit waits for the primary's local WAL flush. It also waits for synchronous standbys once
 //! the checkpointer has read a nonempty synchronous_standby_names.
 use super::{Sender, Server};
-use crate::check::safety::{durability, leader_completeness, strict_sync};
+use crate::check::safety::durability::{self, first_commit};
+use crate::check::safety::{leader_completeness, strict_sync};
 use crate::engine::event::{Event, HostEvent};
 use crate::engine::world::{World, newest};
 use crate::model::client::Commit;
@@ -131,6 +132,10 @@ pub fn release(world: &mut World, at: usize) {
         let finding = durability::acknowledged(world, at);
         world.checks.record("P2", finding);
         let finding = theirs.and_then(|_| leader_completeness::acknowledged(world, at));
+        world.checks.record("P2", finding);
+    }
+    if acknowledged && theirs.is_none() && is_tracked && !is_local {
+        let finding = first_commit::acknowledged_alone(world, at);
         world.checks.record("P2", finding);
     }
     if acknowledged {

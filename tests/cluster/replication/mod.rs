@@ -1,4 +1,5 @@
 //! Tests of streaming replication, slots, timelines and standby clusters.
+mod absent_standbys;
 pub(crate) mod defaults;
 mod handover;
 pub(crate) mod logical_slots;

@@ -30,6 +30,8 @@ pub enum Mutation {
     /// After a failover, the former leader is treated as synchronous regardless of what the new
     /// leader has acknowledged without it.
     NobodyLooks,
+    /// The set that a leader names before its promotion has no floor.
+    NoFloor,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -41,6 +43,9 @@ pub enum Variant {
     /// Strict mode after a failover. The leader was its predecessor's only synchronous standby, and
     /// one commit was acknowledged before the failover. The other standby has received nothing.
     TakenOver,
+    /// Quorum commit directly after a promotion. The first set is in flight, and neither standby
+    /// has the commit that the previous leader acknowledged.
+    Promoted,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use jiff::Timestamp;
+use rustix::process::Signal;
 
 use crate::node::NodeContext;
 use crate::node::flow_actor::ledger::{Ledger, exit_on_write_error, publish_side_flow};
+use crate::node::task::detach;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
@@ -43,6 +45,7 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
         view.facts.iter().map(|(id, reported)| (*id, &*reported.facts)).collect();
     heard.insert(context.id, &own);
     let reports = Vec::from_iter(context.reports(&view).all());
+    let running = context.reports(&view).running(view.raft.disconnected());
     let is_node_flow = context.flows.borrow().cutover().is_none();
     let now = clock::now();
     // The order of the reads matters: the clock, the suspension, and then the guard's deadline.
@@ -56,6 +59,7 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
             has_adoption_obstacle: seen.adoption.obstacle().is_some(),
             delayed_sync_step: context.flows.borrow().retries.sync.delayed_step(now),
             polls: seen.server.looks,
+            running,
         };
         let segment_bytes = seen.server.segment_bytes.as_ref().map(|(_, bytes)| *bytes);
         let member = Member {
@@ -85,9 +89,18 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
         match *inquiry {
             Inquiry::Poll => context.wake.poll.notify_one(),
             Inquiry::Report(id) => context.feed_consensus(Input::AskMember { id }),
+            Inquiry::Reconnect => reconnect(context),
         }
     }
     built
+}
+
+/// Ends the standby's sleep between two connection attempts. If that fails, the sleep ends by itself.
+fn reconnect(context: &NodeContext) {
+    let pid = context.seen.borrow().server.sql.as_ref().map(|sql| sql.recovery_pid as i32);
+    if let Some((pid, server)) = pid.filter(|pid| *pid > 0).zip(context.server().ok()) {
+        detach(async move { drop(server.signal_child(pid, Signal::HUP).await) });
+    }
 }
 
 fn sources<'a>(

@@ -186,7 +186,7 @@ fn is_reception_stalled(context: &NodeContext, sql: &SqlFacts) -> bool {
 
 fn mark_stalled_standbys(context: &NodeContext, sql: &mut SqlFacts) {
     let (view, ttl_ms) = (context.view(), context.dynamic().ttl_ms);
-    let (now, reports) = (clock::now(), context.reports(&view).all());
+    let (now, reports) = (clock::now(), (context.reports(&view).all(), &*view.raft.lost));
     context.seen.borrow_mut().server.confirmations.mark(now, ttl_ms, &view.cluster, reports, sql);
 }
 

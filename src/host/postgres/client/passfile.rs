@@ -33,6 +33,16 @@ impl Server {
         blocking(move || change(Files::of(owner.as_ref()), &path, renew)).await?
     }
 
+    /// Removes `lines` from the password file. Does nothing if `lines` is empty.
+    pub(crate) async fn remove_from_passfile(&self, lines: String) -> Result<(), Problem> {
+        if lines.trim().is_empty() {
+            return Ok(());
+        }
+        let (path, owner) = (self.pgpass.clone(), self.run_as.clone());
+        let remove = move |present: &str| without(present, &lines);
+        blocking(move || change(Files::of(owner.as_ref()), &path, remove)).await?
+    }
+
     /// Like [`Server::write_passfile`], for a single command. The newly added lines are removed
     /// when the result is dropped.
     pub async fn add_temporary_passwords(

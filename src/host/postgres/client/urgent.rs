@@ -24,6 +24,10 @@ pub(crate) const RECEIVED_TIMELINE: &str = "SELECT received_tli FROM pg_stat_get
 /// Queries whether an upstream is set, and the PID of the WAL receiver.
 pub(crate) const RECEIVER: &str = "SELECT current_setting('primary_conninfo') <> '', \
     (SELECT pid FROM pg_stat_get_activity(NULL) WHERE backend_type = 'walreceiver' LIMIT 1)";
+/// Queries the PID and the wait event of a checkpointer that sleeps between or within checkpoints.
+pub(crate) const IDLE_CHECKPOINTER: &str = "SELECT pid, wait_event \
+    FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer' \
+    AND wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')";
 /// Returns a row if replay is waiting for a client's snapshot, lock or buffer pin.
 pub(crate) const REPLAY_WAIT: &str = "SELECT wait_event, wait_event_type, pid \
     FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup' AND wait_event IS NOT NULL \
@@ -135,6 +139,7 @@ pub(crate) fn rehearsal() -> String {
         POSITION,
         RECEIVED_TIMELINE,
         RECEIVER,
+        IDLE_CHECKPOINTER,
         REPLAY_WAIT,
         WALSENDERS,
         FREE_CONNECTIONS,

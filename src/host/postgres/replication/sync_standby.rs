@@ -1,14 +1,19 @@
 //! Checks that commits wait for synchronous standbys.
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
+use crate::os::procfs::is_sleeping;
 use crate::postgres::Server;
 use crate::postgres::client::session::Session;
 use crate::postgres::client::{bytes, urgent};
 use surus_pure::cluster::sync::waits_for_nobody;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Interval for polling whether the test commit is waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// Interval for polling the checkpointer, while clients wait for a promotion.
+const CHECKPOINTER_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Maximum interval between two test commits.
 const BACKOFF_MAX: Duration = Duration::from_millis(100);
 /// The settings of a test commit. Its cancellation is not logged.
@@ -63,6 +68,44 @@ impl Server {
             tokio::time::sleep(2 * POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Makes the checkpointer read the configuration files. Returns true if it is known to have
+    /// done so within `timeout`. A standby cannot run the test commit of
+    /// [`Server::await_commits_wait`], and a restartpoint would write all dirty buffers.
+    ///
+    /// The checkpointer handles a pending reload before it returns to either of its two idle
+    /// sleeps (CheckpointerMain and CheckpointWriteDelay in checkpointer.c). It can miss a reload
+    /// when it passes from one to the other, so it must be found in the same sleep twice.
+    ///
+    /// # Errors
+    /// Returns an error if PostgreSQL does not respond, or the process cannot be inspected.
+    pub async fn reload_checkpointer(&self, timeout: Duration) -> Result<bool, Problem> {
+        let (started, session) = (Instant::now(), self.urgent_session().await?);
+        let postmaster = self.postmaster_handle().await?.ok_or("PostgreSQL is not running")?;
+        let idle = async || -> Result<Option<(i32, String)>, Problem> {
+            let rows = session.rows(urgent::IDLE_CHECKPOINTER).await?;
+            Ok(rows.first().and_then(|row| Some((row.get(0)?.parse().ok()?, row.get(1)?.into()))))
+        };
+        while started.elapsed() < timeout {
+            let before = idle().await?;
+            let Some(pid) = before.as_ref().map(|(pid, _)| *pid) else {
+                tokio::time::sleep(CHECKPOINTER_POLL_INTERVAL).await;
+                continue;
+            };
+            let process = postmaster.child(pid)?.ok_or("the checkpointer has exited")?;
+            process.signal(Signal::HUP).context("could not signal the checkpointer")?;
+            while !is_sleeping(pid)? {
+                if started.elapsed() >= timeout {
+                    return Ok(false);
+                }
+                tokio::time::sleep(CHECKPOINTER_POLL_INTERVAL).await;
+            }
+            if idle().await? == before {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Waits until commits are observed to wait for a synchronous standby.

@@ -3,6 +3,7 @@ use serde::{Deserialize, Serialize};
 
 use super::candidacy::Candidacy;
 use super::promotion_hold::HoldRecord;
+use crate::cluster::RaftId;
 use crate::cluster::failover::bounds::saved::{HandoverPoint, SavedPosition};
 use crate::cluster::failover::last_leader::LastLeader;
 
@@ -18,6 +19,10 @@ pub struct Derived {
     /// True if the node has had no contact with a Raft majority for `ttl`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) lacks_quorum: bool,
+    /// The members that the node has not heard for some seconds although it heard a majority. They
+    /// are reported only in a synchronous mode.
+    #[serde(skip_serializing_if = "<[RaftId]>::is_empty")]
+    pub(crate) unheard: Box<[RaftId]>,
     /// The member's prospects in a Raft election, while it has had no quorum for `ttl`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) candidacy: Option<Candidacy>,
@@ -47,6 +52,11 @@ pub struct Derived {
 }
 
 impl Derived {
+    /// Returns false if the member has had no contact with a Raft majority for `ttl`.
+    pub fn has_quorum(&self) -> bool {
+        !self.lacks_quorum
+    }
+
     /// Returns the last leader's WAL position as the member remembers it.
     pub fn last_leader(&self) -> LastLeader {
         self.last_leader

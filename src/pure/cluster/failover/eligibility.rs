@@ -285,6 +285,7 @@ fn check_synchronous(
     let has_all = !sync.has_local_commits || sync.leader == *name;
     let copy = candidate.fresh.map(|facts| facts.copy);
     let lag_bytes = reverted::lost_bytes(election, all, name, kept.1);
+    let floor = sync.floor.unwrap_or_default();
     match sync.copies.get(name) {
         Some(known) if Some(*known) != copy => {
             let copy = copy.unwrap_or_default();
@@ -293,7 +294,12 @@ fn check_synchronous(
         _ if lag_bytes > 0 => {
             Err(Ineligible::LostWal { timeline: kept.0, position: kept.1, lag_bytes })
         }
-        _ if sync.quorum > 0 && sync.leader != *name => {
+        _ if sync.leader == *name => Ok(has_all),
+        _ if kept < floor || kept.1 < floor.1 => {
+            let (timeline, position) = kept;
+            Err(Ineligible::BelowFloor { timeline, position, lag_bytes: floor.1.since(position) })
+        }
+        _ if sync.quorum > 0 => {
             quorum::holds_everything(election, all, sync, (name, kept)).map(|()| has_all)
         }
         _ => Ok(has_all),

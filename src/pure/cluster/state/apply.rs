@@ -12,7 +12,7 @@ use super::{
 use crate::cluster::RaftId;
 use crate::cluster::cutover::Step;
 use crate::cluster::state::rollout::Change;
-use crate::config::HISTORY_MAX;
+use crate::config::{HISTORY_MAX, SynchronousMode};
 use crate::postgres::slot::names_collide;
 use crate::postgres::wal::timeline_history::Switch;
 
@@ -253,7 +253,20 @@ impl ClusterState {
                 lease.purpose = Purpose::Lead;
             }
             s.record_lowest_ttl();
+            s.name_first_leader(index);
         })
+    }
+
+    /// Makes the founder the only member of the synchronous set. Without a set, a replica could be
+    /// promoted without the founder's commits if the founder's daemon failed now.
+    fn name_first_leader(&mut self, index: u64) {
+        let is_synchronous = self.safe_defaults.is_some()
+            && self.standby.is_none()
+            && self.dynamic().synchronous_mode != SynchronousMode::Off;
+        if let Some(leader) = self.leader().filter(|_| is_synchronous).map(str::to_owned) {
+            self.sync = Some(super::Sync { leader, ..super::Sync::default() });
+            self.sync_version = index;
+        }
     }
 
     fn initialise_failed(

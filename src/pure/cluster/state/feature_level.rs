@@ -10,6 +10,8 @@ use crate::problem::{Problem, problem};
 const FIRST: Version = [0, 1, 0];
 /// The first version that can read a synchronous set with local commits.
 pub(crate) const LOCAL_COMMITS: Version = [0, 11, 0];
+/// The first version that can read the set that a leader names before its promotion.
+pub(crate) const FIRST_SET: Version = [0, 11, 0];
 /// The first version that can read the recorded defaults.
 const SAFE_DEFAULTS: Version = [0, 11, 0];
 
@@ -21,6 +23,7 @@ impl Command {
             Command::SetSync { sync: Some(sync), .. } if sync.records_local_commits() => {
                 LOCAL_COMMITS
             }
+            Command::SetSync { sync: Some(sync), .. } if sync.records_floor() => FIRST_SET,
             Command::SetDefaults { .. } => SAFE_DEFAULTS,
             Command::AddHistory { .. }
             | Command::ClearFailover { .. }
@@ -130,6 +133,7 @@ impl ClusterState {
             (self.lease_end.is_some(), [0, 7, 0]),
             (self.safe_defaults.is_some(), SAFE_DEFAULTS),
             (self.sync.as_ref().is_some_and(Sync::records_local_commits), LOCAL_COMMITS),
+            (self.sync.as_ref().is_some_and(Sync::records_floor), FIRST_SET),
         ];
         let versions = parts.into_iter().filter_map(|(is_set, since)| is_set.then_some(since));
         versions.max().unwrap_or(FIRST)

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::cluster::RaftId;
+use crate::postgres::wal::lsn::Lsn;
 
 /// The right to accept writes. One node holds it, and only Raft log entries change it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -64,7 +65,7 @@ pub struct Sync {
     /// The timeline reserved for the leader by the grant that created this set, or the timeline
     /// that the leader was on after a manual promotion. After consecutive grants it is the lowest
     /// of them. After the promotion of a standby cluster, it is the timeline that the leader
-    /// starts. Zero once the leader itself has named its standbys.
+    /// starts. Zero once the leader has named its standbys as a primary.
     #[serde(default)]
     pub timeline: u32,
     /// Index of the entry in which the leader's lease expired, set only if `quorum` is not 0. A
@@ -73,13 +74,18 @@ pub struct Sync {
     #[serde(default, skip_serializing_if = "is_zero")]
     pub ended_at: u64,
     /// The set before the grant, which still applies until `timeline` has started. `None` if the
-    /// leader itself named this set.
+    /// leader named this set as a primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub before: Option<Box<Sync>>,
     /// True if the standbys may lack commits that did not wait for them, because of
     /// `synchronous_commit`. The limits of asynchronous replication then apply too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_local_commits: bool,
+    /// The leader's timeline and WAL position before its promotion, while too few standbys have
+    /// reported that WAL. The set then covers only later commits, and a successor must have
+    /// reached this position to have those of earlier leaders.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floor: Option<(u32, Lsn)>,
 }
 
 fn is_zero(index: &u64) -> bool {
@@ -97,6 +103,16 @@ impl Sync {
         let copies = copy.map(|copy| (leader.clone(), copy)).into_iter().collect();
         let before = (older < Sync::BEFORE_MAX).then(|| Box::new(self));
         Sync { leader, copies, timeline, before, ..Sync::default() }
+    }
+
+    /// Returns true if the leader named these standbys before its promotion.
+    pub(crate) fn is_first(&self) -> bool {
+        self.floor.is_some() && self.timeline != 0
+    }
+
+    /// Returns true if `floor` is set here or in one of the earlier sets in `before`.
+    pub(crate) fn records_floor(&self) -> bool {
+        self.floor.is_some() || self.before.as_deref().is_some_and(Sync::records_floor)
     }
 
     /// Returns true if `has_local_commits` is set here or in one of the earlier sets in `before`.

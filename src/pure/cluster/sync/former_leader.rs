@@ -37,7 +37,7 @@ pub(super) fn next_step(
 }
 
 fn former_leader(inputs: &SyncInputs) -> Option<(String, CopyId)> {
-    let logged = inputs.logged()?;
+    let logged = inputs.logged().filter(|set| set.sync_standby.is_empty())?;
     // The leader may have lost the lease before naming its standbys and then been granted it again.
     // Commits on the timeline of its first grant were not checked.
     let is_first = inputs.sql.timeline == logged.timeline;

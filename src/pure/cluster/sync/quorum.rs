@@ -149,7 +149,8 @@ fn setting(inputs: &SyncInputs, target: &SyncSetting) -> String {
     in_mode(inputs, target.number, &names)
 }
 
-fn in_mode(inputs: &SyncInputs, number: usize, names: &BTreeSet<String>) -> String {
+/// Returns the setting that waits for `number` of `names` in the current mode.
+pub(super) fn in_mode(inputs: &SyncInputs, number: usize, names: &BTreeSet<String>) -> String {
     match inputs.dynamic.synchronous_mode {
         SynchronousMode::On => first_names(number as u32, names),
         _ => any_names(number as u32, names),

@@ -15,13 +15,15 @@ use crate::cluster::facts::poll_sequence::PollSequence;
 use crate::cluster::state::ClusterState;
 use crate::postgres::guc::sync_standby_names;
 
-/// The newer facts that a postponed removal needs. The driver requests them.
+/// The work that a postponed step waits for. The driver starts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Inquiry {
     /// A poll of the local PostgreSQL.
     Poll,
     /// A report of this member.
     Report(RaftId),
+    /// An immediate attempt of the local standby to connect to its upstream.
+    Reconnect,
 }
 
 /// The removal that the primary is confirming, if any.
@@ -84,7 +86,11 @@ fn leader<'a>(cluster: &ClusterState, members: &[&'a Facts]) -> Option<&'a Facts
 
 /// Returns the standbys that `step` removes from the set. Returns none if PostgreSQL no longer
 /// waits for one of them, because that standby must leave at once.
-fn removed(step: Option<&SyncStep>, cluster: &ClusterState, members: &[&Facts]) -> Vec<String> {
+pub(super) fn removed(
+    step: Option<&SyncStep>,
+    cluster: &ClusterState,
+    members: &[&Facts],
+) -> Vec<String> {
     let (Some(SyncStep::Publish(Some(new))), Some(old)) = (step, &cluster.sync) else {
         return Vec::new();
     };

@@ -2,20 +2,29 @@
 //! until `wal_sender_timeout`, and commits wait for it meanwhile.
 use std::collections::BTreeMap;
 
-use crate::cluster::Millis;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::outage::Component;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::state::ClusterState;
+use crate::cluster::{Millis, RaftId};
 use crate::config::POLL_MS_MAX;
 use crate::postgres::wal::lsn::Lsn;
 
 /// The state that replaces `streaming` in the row of such a standby.
 pub const STALLED: &str = "stalled";
 
-/// The position of each member that is behind, and the time since which it has been there.
+/// The time for which a standby that no voter hears must have confirmed nothing: two regular polls,
+/// even if the first was late.
+const LOST_STANDSTILL_MS: Millis = POLL_MS_MAX * 4 / 5;
+
+/// The progress of the members that are behind the primary.
 #[derive(Debug, Default)]
-pub struct Confirmations(BTreeMap<String, (Lsn, Millis)>);
+pub struct Confirmations {
+    /// The position of each member that is suspected, and the time since which it has been there.
+    suspected: BTreeMap<String, (Lsn, Millis)>,
+    /// The same for all members that are behind, and whether their hosts were found to be lost.
+    behind: BTreeMap<String, (Lsn, Millis, bool)>,
+}
 
 impl Confirmations {
     /// Records a poll of the primary, and marks the stalled members in `sql`, which then leave the
@@ -23,16 +32,17 @@ impl Confirmations {
     ///
     /// A standstill alone may be a fault of the primary, which then needs the standby as its
     /// successor. Another member must have confirmed more, or the standby must report the fault, or
-    /// its report must show WAL whose confirmation has not arrived.
+    /// its report must show WAL whose confirmation has not arrived, or it must be `lost` to all
+    /// voters. Only the first and the third of these need a standstill of `ttl`.
     pub fn mark<'a>(
         &mut self,
         now: Millis,
         ttl_ms: Millis,
         cluster: &ClusterState,
-        reports: impl Iterator<Item = &'a Facts>,
+        (reports, lost): (impl Iterator<Item = &'a Facts>, &[RaftId]),
         sql: &mut SqlFacts,
     ) {
-        let before = std::mem::take(&mut self.0);
+        let Confirmations { suspected: before, behind } = std::mem::take(self);
         let Some(sync) = &cluster.sync else { return };
         let reports: Vec<&Facts> = reports.collect();
         let report_of = |name: &str| reports.iter().copied().find(|facts| facts.name == name);
@@ -56,11 +66,24 @@ impl Confirmations {
             if Some(position) < best || has_evidence && position < sql.flush_lsn {
                 let known = before.get(&row.application_name).filter(|(at, _)| *at == position);
                 let since = known.map_or(now, |(_, since)| *since);
-                self.0.insert(row.application_name.clone(), (position, since));
+                self.suspected.insert(row.application_name.clone(), (position, since));
                 // The first poll that shows the standby behind can be one interval late. A fault
                 // has already lasted for some time when it is reported.
                 let limit_ms = if has_fault { 0 } else { ttl_ms.saturating_sub(POLL_MS_MAX) };
                 if now >= since + limit_ms.max(2 * POLL_MS_MAX) {
+                    row.state = STALLED.into();
+                }
+            }
+            let (name, position) = (&row.application_name, acknowledged(row));
+            if position < sql.flush_lsn {
+                let known = behind.get(name).filter(|(at, ..)| *at == position);
+                let (_, since, was_lost) = known.copied().unwrap_or((position, now, false));
+                let is_unheard = cluster.member_named(name).is_some_and(|it| lost.contains(&it.0));
+                // A host that returns is stalled until its connection confirms WAL again.
+                let is_lost =
+                    was_lost || is_unheard && primary_works && now >= since + LOST_STANDSTILL_MS;
+                self.behind.insert(name.clone(), (position, since, is_lost));
+                if is_lost {
                     row.state = STALLED.into();
                 }
             }
@@ -84,11 +107,17 @@ mod tests {
     }
 
     fn is_marked_after(ms: Millis, reports: &[Facts], positions: [u64; 2]) -> bool {
+        marks(reports, [(0, positions[0], false), (ms, positions[1], false)]).contains(&true)
+    }
+
+    /// Returns whether b is marked in each poll, given the poll's time, the position that b has
+    /// confirmed, and whether b is lost.
+    fn marks<const N: usize>(reports: &[Facts], polls: [(Millis, u64, bool); N]) -> [bool; N] {
         let members = [(2, Member { name: "b".into(), ..Member::default() })].into();
         let sync = Some(Sync { leader: "a".into(), ..Sync::default() });
         let cluster = ClusterState { members, sync, ..ClusterState::default() };
         let mut confirmations = Confirmations::default();
-        [0, ms].into_iter().zip(positions).any(|(now, position)| {
+        polls.map(|(now, position, is_lost)| {
             let replication = vec![Walsender {
                 application_name: "b".into(),
                 state: "streaming".into(),
@@ -97,7 +126,8 @@ mod tests {
                 ..Walsender::default()
             }];
             let mut sql = SqlFacts { flush_lsn: Lsn(9), replication, ..SqlFacts::default() };
-            confirmations.mark(now, 30_000, &cluster, reports.iter(), &mut sql);
+            let lost = Vec::from_iter(is_lost.then_some(2));
+            confirmations.mark(now, 30_000, &cluster, (reports.iter(), &lost), &mut sql);
             sql.replication[0].state == STALLED
         })
     }
@@ -131,5 +161,20 @@ mod tests {
         assert!(!is_marked_after(30_000, &[has(1, 9)], [5, 5]), "the WAL is of another timeline");
         let hung = Facts { name: "a".into(), disk_hangs: true, ..Facts::default() };
         assert!(!is_marked_after(30_000, &[hung, has(0, 9)], [5, 5]));
+    }
+
+    /// Promise P10.
+    #[test]
+    fn lost_standby_is_stalled_until_it_confirms_again() {
+        let polls = [(0, 5, false), (2_000, 5, false), (2_500, 5, true), (4_000, 5, false)];
+        assert_eq!(marks(&[], polls), [false, false, true, true]);
+        assert_eq!(marks(&[], [polls[0], polls[2], (4_000, 6, false)]), [false, true, false]);
+        let never = |reports: &[Facts], [first, second]: [u64; 2]| {
+            marks(reports, [(0, first, true), (5_000, second, true)]) == [false; 2]
+        };
+        assert!(never(&[], [5, 6]), "only the standby's daemon is down");
+        assert!(never(&[], [9, 9]) && never(&[], [9, 5]), "the primary was idle");
+        let hung = Facts { name: "a".into(), disk_hangs: true, ..Facts::default() };
+        assert!(never(&[hung], [5, 5]), "the standby may have to replace the primary");
     }
 }

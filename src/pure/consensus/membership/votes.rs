@@ -65,6 +65,18 @@ pub(crate) fn should_leave_site(ctx: &Context, voters: &[RaftId], gossip: &Gossi
         && voters.iter().any(is_elsewhere)
 }
 
+/// Returns true if this node is the only synchronous standby, and the voter `id` is a witness that
+/// should be the arbiter instead. After the loss of this node, commits would otherwise also wait
+/// for a Raft election. A witness in the holder's site would return the role.
+pub(crate) fn should_yield_to(ctx: &Context, gossip: &Gossip, id: RaftId) -> bool {
+    let own = std::slice::from_ref(&ctx.own.member.name);
+    ctx.cluster.sync.as_ref().is_some_and(|sync| sync.sync_standby == own && sync.timeline == 0)
+        && ctx.cluster.lease.as_ref().is_some_and(|it| gossip.is_responsive(ctx, it.holder))
+        && ctx.cluster.members.get(&id).is_some_and(|member| member.witness)
+        && gossip.is_responsive(ctx, id)
+        && (is_apart_from_holder(ctx, id) || !is_apart_from_holder(ctx, ctx.own.id))
+}
+
 /// Returns a learner that is reachable, not leaving, allowed to vote, and nearly caught up. The
 /// site with the fewest votes is preferred.
 pub fn learner_that_can_vote(ctx: &Context, raft: &Raft, gossip: &Gossip) -> Option<RaftId> {

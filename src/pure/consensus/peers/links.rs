@@ -2,7 +2,7 @@
 use crate::cluster::RaftId;
 use crate::consensus::context::Context;
 use crate::consensus::io::Output;
-use crate::consensus::membership::votes::should_leave_site;
+use crate::consensus::membership::votes::{should_leave_site, should_yield_to};
 use crate::consensus::message::{LinkMessage, PeerMessage};
 use crate::consensus::{Consensus, context_of};
 
@@ -12,7 +12,8 @@ impl Consensus {
         let ctx = context_of!(self);
         if let Some(arbiter) = &mut self.arbiter {
             let seeks_successor = self.holder.is_live(ctx.now) && self.raft.voters().len() > 2
-                || should_leave_site(&ctx, self.raft.voters(), &self.gossip);
+                || should_leave_site(&ctx, self.raft.voters(), &self.gossip)
+                || self.raft.voters().iter().any(|id| should_yield_to(&ctx, &self.gossip, *id));
             if arbiter.membership.reach.start_probe(&ctx, seeks_successor) {
                 let probe = (arbiter.lease.term(), ctx.now);
                 self.send_to_members(&LinkMessage::Probe(probe));

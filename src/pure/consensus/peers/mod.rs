@@ -5,4 +5,5 @@ pub(crate) mod links;
 mod old_peers;
 pub(crate) mod reach;
 pub(crate) mod relayed;
+pub(crate) mod silence;
 pub(crate) mod trust;

@@ -132,7 +132,7 @@ fn withheld_survivor(cluster: &ClusterState) -> Option<String> {
 fn not_synchronous(cluster: &ClusterState, own: &Member) -> Option<Vec<String>> {
     let sync = cluster.sync.as_ref().filter(|sync| !sync.sync_standby.is_empty())?;
     // With quorum commit, no single standby is known to have all commits.
-    let listed = sync.quorum == 0 && sync.sync_standby.contains(&own.name);
+    let listed = sync.quorum == 0 && sync.floor.is_none() && sync.sync_standby.contains(&own.name);
     let with_names = sync.leader == own.name || listed;
     (!with_names).then(|| [std::slice::from_ref(&sync.leader), &sync.sync_standby].concat())
 }

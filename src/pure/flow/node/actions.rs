@@ -107,7 +107,10 @@ impl Node {
         self.reinit = None;
         let creates = matches!(s.lease, LeaseStatus::Mine { creates: true, .. });
         self.created_here = creates && (self.created_here || !self.own().has_copy());
-        self.epoch = s.epoch().unwrap_or(self.epoch);
+        let epoch = s.epoch().unwrap_or(self.epoch);
+        // A promotion proposes its first set without waiting for the outcome.
+        self.sync_settled &= epoch == self.epoch;
+        self.epoch = epoch;
         self.upstream = None;
     }
 

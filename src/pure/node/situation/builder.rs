@@ -10,10 +10,12 @@ use super::{LeaseStatus, Situation, Sources};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::poll_sequence::PollSequence;
 use crate::cluster::sync::SyncStep;
+use crate::cluster::sync::first_standbys::StandbyWait;
 use crate::cluster::sync::inherited::InheritedNames;
+use crate::cluster::sync::reconnection::Reconnection;
 use crate::cluster::sync::removal::{Inquiry, Removals};
 use crate::cluster::{Millis, RaftId};
-use crate::config::Dynamic;
+use crate::config::{Dynamic, SynchronousMode};
 use crate::machine::any::AnyJournal;
 use crate::node::requests::preparation::{Member, StopPreparation};
 
@@ -26,6 +28,8 @@ pub struct Inputs<'a> {
     pub delayed_sync_step: Option<SyncStep>,
     /// The polls of the local PostgreSQL.
     pub polls: PollSequence,
+    /// The reports of the other members that are known to be running.
+    pub running: Vec<&'a Facts>,
 }
 
 /// The inputs of the steps that precede a planned stop.
@@ -40,7 +44,7 @@ pub struct StopInputs<'a> {
 #[derive(Debug, Default)]
 pub struct Built {
     pub situation: Situation,
-    /// The newer facts that the driver must request.
+    /// The newer facts and the connections that the driver must request.
     pub inquiries: Vec<Inquiry>,
     /// The version of the rolling restart for which the driver must run the preflight check. It
     /// reports a success to [`SituationBuilder::permit_turn`].
@@ -57,6 +61,8 @@ pub struct SituationBuilder {
     /// The protection of the adopted primary's synchronous standbys, while it lasts.
     inherited_names: Option<InheritedNames>,
     removals: Removals,
+    standby_wait: StandbyWait,
+    reconnection: Reconnection,
     /// The last version of a rolling restart whose preflight check was requested, or 0.
     checked_turn: u64,
     /// The last version for which that check passed.
@@ -75,9 +81,15 @@ impl SituationBuilder {
         self.permitted_turn = Some(version);
     }
 
+    /// Returns the time at which the driver must build the situation again, even if no input has
+    /// changed.
+    pub fn due_at(&self) -> Option<Millis> {
+        self.standby_wait.due_at().into_iter().chain(self.reconnection.due_at()).min()
+    }
+
     /// Returns the situation for a flow that never stops PostgreSQL itself.
     pub fn build(&mut self, inputs: Inputs) -> Built {
-        let Sources { own, cluster, dynamic, now, .. } = inputs.sources;
+        let Sources { own, copy, cluster, dynamic, now, .. } = inputs.sources;
         let members: Vec<&Facts> = inputs.sources.heard.values().copied().collect();
         let silent = inputs.sources.silent.clone();
         let situation = compute(inputs.sources);
@@ -87,14 +99,26 @@ impl SituationBuilder {
 
         let mut due = built.situation.sync.step.clone();
         self.keep_inherited_names(&built.situation.lease, &mut due, own, &members, dynamic, now);
-        built.inquiries = self.removals.review(&mut due, cluster, &members, &silent, inputs.polls);
+        if let Some(own) = members.iter().copied().find(|facts| facts.raft_id == own) {
+            let (wait, others) = (&mut self.standby_wait, &inputs.running);
+            if wait.review(&mut due, (own, copy), (cluster, dynamic), others, now) {
+                built.inquiries.push(Inquiry::Poll);
+            }
+            let waits = dynamic.synchronous_mode != SynchronousMode::Off;
+            let leader = others.iter().find(|it| waits && cluster.leader() == Some(&*it.name));
+            built.inquiries.extend(self.reconnection.review(own, leader.copied(), now));
+        }
+        let inquiries = self.removals.review(&mut due, cluster, &members, &silent, inputs.polls);
+        built.inquiries.extend(inquiries);
         let is_due = due.is_some() && due != inputs.delayed_sync_step;
         built.situation.sync.is_postponed = built.situation.sync.step.is_some() && !is_due;
 
         let turn = built.situation.rollout.own_turn;
         built.situation.requests.rolling_restart = self.is_permitted(turn);
-        built.is_provisional =
-            built.situation.sync.is_postponed || turn.is_some() || inputs.has_adoption_obstacle;
+        built.is_provisional = built.situation.sync.is_postponed
+            || turn.is_some()
+            || inputs.has_adoption_obstacle
+            || self.due_at().is_some();
         built
     }
 

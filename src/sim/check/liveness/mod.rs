@@ -1,4 +1,5 @@
 //! Liveness properties: progress that the cluster must make after faults stop.
+pub(crate) mod absent_standby;
 pub(crate) mod bounded_cost;
 pub mod commit_progress;
 pub(crate) mod contradictions;

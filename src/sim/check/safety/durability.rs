@@ -1,4 +1,6 @@
 //! Checks P2: synchronous mode never loses an acknowledged commit. Asynchronous loss is counted.
+pub(crate) mod first_commit;
+
 use crate::engine::world::World;
 use crate::model::client::Commit;
 use crate::model::host::Host;

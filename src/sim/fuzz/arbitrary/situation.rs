@@ -116,5 +116,6 @@ fn sync_after(before: Option<Box<Sync>>, b: &mut Bytes) -> Sync {
         ended_at: b.number(),
         before,
         has_local_commits: false,
+        floor: None,
     }
 }

@@ -31,7 +31,8 @@ pub(super) struct LocalCommits {
 impl LocalCommits {
     /// Sets [`SqlFacts::has_local_commits`].
     pub(super) async fn add_to(&mut self, facts: &mut SqlFacts, session: &Session) {
-        if facts.in_recovery || facts.synchronous_standby_names.is_empty() {
+        // A standby has the setting directly before its promotion, whose first set needs the result.
+        if facts.synchronous_standby_names.is_empty() {
             return;
         }
         if self.queried_at.is_none_or(|at| at.elapsed() >= INTERVAL) {

@@ -74,10 +74,11 @@ impl ClusterState {
         // members must have the same state.
         let has_timeline = timeline > 0 && self.has_keys();
         let timeline = if has_timeline { timeline } else { self.timeline };
-        // A leader that is granted the lease again was a standby in between, and initially waits
-        // for no standby.
-        let old =
-            self.sync.take_if(|sync| sync.leader != leader || has_timeline && sync.timeline == 0);
+        // A leader that is granted the lease again was a standby in between, and its first commits
+        // need not wait for the standbys that it has named.
+        let old = self.sync.take_if(|sync| {
+            sync.leader != leader || has_timeline && sync.timeline == 0 || sync.is_first()
+        });
         if let Some(sync) = old {
             self.sync = Some(sync.granted(leader, copy, timeline));
         } else if has_timeline {

@@ -65,6 +65,7 @@ impl Leader {
             has_adoption_obstacle: false,
             delayed_sync_step: None,
             polls: PollSequence::default(),
+            running: Vec::new(),
         };
         change(&mut inputs);
         let state = Some(State::Leading);

@@ -1,0 +1,93 @@
+//! Tests how long commits wait for a standby that is lost or has not connected yet.
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::json;
+
+use super::sync::in_role;
+use crate::harness::cluster::{Cluster, Spec, wait_until};
+use crate::harness::{http, process};
+
+const NAMES: &str = "SHOW synchronous_standby_names";
+
+/// Starts `servers` servers and then witnesses in quorum mode, until all replicas are synchronous.
+fn start(servers: usize, ttl_s: u32) -> Option<(Cluster, usize)> {
+    let file = json!({"bootstrap": {"dcs": {"synchronous_mode": "quorum"}}});
+    let mut cluster = Cluster::plan(Spec { ttl_s, file, ..Spec::default() })?;
+    (servers..3).for_each(|k| cluster.make_witness(k));
+    (0..3).for_each(|k| cluster.start(k));
+    let leader = cluster.wait_settled(120);
+    cluster.make_table();
+    wait_until("the synchronous set", 60, || {
+        in_role(&cluster, leader, "quorum_standby").len() == servers - 1
+    });
+    Some((cluster, leader))
+}
+
+/// The frozen processes close no connection, and the replica's report outlasts the test's wait.
+/// Promise P10.
+#[test]
+fn commits_resume_before_the_report_of_a_lost_replica_expires() {
+    let Some((mut cluster, leader)) = start(2, 120) else { return };
+    let (replica, writers) = (1 - leader, cluster.writers());
+    cluster.nodes[replica].kill_daemon();
+    let (since, names) = (Instant::now(), cluster.nodes[leader].sql(NAMES));
+    wait_until("commits while only the replica's daemon is down", 60, || {
+        assert_eq!(cluster.nodes[leader].sql(NAMES), names, "the replica still confirms WAL");
+        since.elapsed().as_secs() >= 5 && writers.acked_since(since) > 20
+    });
+
+    let frozen = process::of(&cluster.nodes[replica].dir);
+    frozen.iter().for_each(|pid| process::signal(*pid, Signal::STOP));
+    wait_until("the removal", 30, || cluster.nodes[leader].sql(NAMES).as_deref() == Some(""));
+    assert_eq!(in_role(&cluster, leader, "quorum_standby"), [""; 0]);
+    let since = Instant::now();
+    wait_until("commits without the replica", 30, || writers.acked_since(since) > 20);
+
+    cluster.nodes[replica].kill();
+    cluster.start(replica);
+    wait_until("its return", 60, || in_role(&cluster, leader, "quorum_standby").len() == 1);
+    cluster.assert_has_rows(leader, &writers.stop().acked());
+}
+
+/// Without its daemon, the new primary takes no step after its promotion. Promise P2.
+#[test]
+fn new_primary_is_replaced_without_loss_directly_after_a_switchover() {
+    for servers in [2, 3] {
+        let Some((mut cluster, old)) = start(servers, 6) else { return };
+        let (new, writers) = ((old + 1) % servers, cluster.writers());
+        wait_until("some writes", 20, || writers.acked().len() > 20);
+        let (leader, candidate) = (&cluster.nodes[old].name, &cluster.nodes[new].name);
+        let request = json!({"leader": leader, "candidate": candidate}).to_string();
+        let at = cluster.nodes[old].rest();
+        let switchover = std::thread::spawn(move || http::post(&at, "/switchover", &request));
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !cluster.nodes[new].accepts_writes() {
+            assert!(Instant::now() < deadline, "the candidate was not promoted");
+        }
+        cluster.nodes[new].kill_daemon();
+        assert_ne!(cluster.nodes[new].sql(NAMES).as_deref(), Some(""));
+        wait_until("a commit of the new primary", 30, || {
+            writers.log().iter().any(|it| it.node == new && it.refused.is_none())
+        });
+        cluster.nodes[new].kill();
+        let third = cluster.wait_writable(60);
+        cluster.assert_has_rows(third, &writers.stop().acked());
+        switchover.join().ok();
+        cluster.start(new);
+        cluster.wait_settled(120);
+    }
+}
+
+/// Promise P10.
+#[test]
+fn failover_to_the_only_replica_waits_for_no_standby() {
+    let Some((mut cluster, old)) = start(2, 6) else { return };
+    cluster.nodes[old].kill();
+    let new = cluster.wait_writable(60);
+    assert_eq!(cluster.nodes[new].sql(NAMES).as_deref(), Some(""));
+    let text = std::fs::read_to_string(cluster.nodes[new].data().join("postgresql.conf"));
+    assert!(!text.expect("the file exists").contains("synchronous_standby_names"));
+    cluster.start(old);
+    cluster.wait_settled(120);
+}
