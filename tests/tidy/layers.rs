@@ -58,7 +58,7 @@ const PURE: Rows = &[
     ("node/running_flows/retries", "chart flow machine operation postgres cluster config"),
     ("node/standby", "flow/standby machine operation postgres cluster config"),
     ("node/situation/builder", "flow machine/any cluster config"),
-    ("node/start", "flow cluster operation"),
+    ("node/start", "flow cluster operation postgres"),
     ("node/status", "flow postgres cluster"),
     ("node/tenure", "flow"),
     ("node/running_flows/unused_lease", "flow machine cluster"),

@@ -26,6 +26,7 @@ use surus_pure::cluster::sync::first_standbys::NewPrimary;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::dynamic::default_ttl::first_settings;
 use surus_pure::config::{Dynamic, PostgresSettings, SynchronousMode};
+use surus_pure::doctor::site_settings::mode_comment;
 use surus_pure::flow::node::State;
 use surus_pure::operation::Source;
 use surus_pure::postgres::format::controldata::Control;
@@ -177,7 +178,7 @@ async fn files_in_role(
     let follows = standby.is_some_and(Option::is_some);
     unlogged::restore_at_promotion(server, (&control, follows), &mut recovery)?;
     let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
-    let last: String = additions.last.iter().map(conf_settings).collect();
+    let last = additions.last.iter().fold(mode_comment(&dynamic), |it, s| it + &conf_settings(s));
     let text = conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery) + &last;
     Ok(ConfFiles {
         postgresql_conf: Some(text),

@@ -98,6 +98,15 @@ fn durability(name: &str, value: &str, waits: bool) -> u8 {
     }
 }
 
+/// Appends the parameter's unit to a plain number, unless that is a special value such as 0 or -1.
+fn with_unit(text: &str, unit: &str) -> String {
+    match (text.parse::<u64>(), unit) {
+        (Ok(pages @ 1..), "8kB") => format!("{}kB", pages.saturating_mul(8)),
+        (Ok(1..), _) => format!("{text}{unit}"),
+        _ => text.to_owned(),
+    }
+}
+
 /// Returns the differences. `waits` is true if the primary site has synchronous standbys.
 pub(super) fn compare(
     sites: &[Values; 2],
@@ -117,7 +126,9 @@ pub(super) fn compare(
             // A string or the setting of an extension may be a secret.
             ([Some(from), Some(to)], [Some(primary), Some(standby)]) if !name.contains('.') => {
                 let weakens = durability(name, to, waits) < durability(name, from, waits);
-                Some(Difference::of_values(Subject::Parameter, name, [primary, standby], weakens))
+                let unit = definition.map_or("", |it| &it.unit);
+                let [primary, standby] = [primary, standby].map(|text| with_unit(text, unit));
+                Some(Difference::of_values(Subject::Parameter, name, [&primary, &standby], weakens))
             }
             _ => {
                 let text = match sites.each_ref().map(|values| values.contains_key(name)) {

@@ -90,6 +90,8 @@ fn parameters_are_compared_by_effective_value() {
     let changed = [("statement_timeout", "5s"), ("fsync", "off"), ("synchronous_commit", "local")];
     assert_eq!(summary(with(&[]), with(&changed)), "fsync! synchronous_commit! statement_timeout");
     assert_eq!(summary(with(&changed), with(&[])), "fsync statement_timeout synchronous_commit");
+    let found = differences(with(&primary), with(&[])).remove(0).text;
+    assert_eq!(found, "shared_buffers is 1GB on the primary site and 8192kB on the standby site");
     assert_eq!(summary(with(&[("search_path", "app")]), with(&[])), "search_path");
 }
 
