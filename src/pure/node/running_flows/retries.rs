@@ -80,8 +80,11 @@ impl Circumstances {
         // Strict mode keeps a lost standby in the set, but any other replica would replace it.
         let lacks_standby = cluster.waits_from_the_start(dynamic)
             && leader_sql.is_some_and(waits_for_absent_standbys);
-        let blocks_commits =
-            !is_outage && (lacks_standby || commits_may_wait_for(name, cluster, dynamic));
+        // A connected standby confirms commits, whichever of its steps fails.
+        let mut senders = leader_sql.into_iter().flat_map(|sql| &sql.replication);
+        let is_connected = senders.any(|row| row.application_name.eq_ignore_ascii_case(name));
+        let is_awaited = !is_connected && commits_may_wait_for(name, cluster, dynamic);
+        let blocks_commits = !is_outage && (lacks_standby || is_awaited);
         let mut circumstances = Circumstances {
             reloads,
             config_version: situation.cluster.config_version,
