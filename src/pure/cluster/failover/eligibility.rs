@@ -20,6 +20,7 @@ use crate::config::{Dynamic, SynchronousMode};
 use crate::postgres::wal::lsn::Lsn;
 
 mod ineligible;
+mod local_successor;
 mod position;
 mod quorum;
 mod reverted;
@@ -280,7 +281,10 @@ fn check_synchronous(
         return Ok(false);
     }
     if sync.leader != *name && !sync.sync_standby.contains(name) {
-        return Err(Ineligible::NotSynchronous { sync_standby: sync.sync_standby.clone() });
+        return match candidate.fresh {
+            Some(facts) if local_successor::gets_all_wal(election, sync, facts, kept) => Ok(false),
+            _ => Err(Ineligible::NotSynchronous { sync_standby: sync.sync_standby.clone() }),
+        };
     }
     let has_all = !sync.has_local_commits || sync.leader == *name;
     let copy = candidate.fresh.map(|facts| facts.copy);
