@@ -44,8 +44,9 @@ fn reinit_is_not_advised_for_member_with_wal_that_the_primary_lacks() {
             let Some(kept) = primary.postgres.cluster() else { continue };
             let names = dispensable(&world, primary, &config);
             for host in &world.hosts {
-                let has_more =
-                    host.postgres.cluster().is_some_and(|it| !it.wal.is_prefix_of(&kept.wal));
+                // The remains of a failed bootstrap have no client's commit.
+                let data = host.postgres.cluster().filter(|it| it.sealed);
+                let has_more = data.is_some_and(|it| !it.wal.is_prefix_of(&kept.wal));
                 let is_advised = names.contains(&host.name);
                 assert!(
                     !(has_more && is_advised),

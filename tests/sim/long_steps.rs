@@ -6,7 +6,7 @@ use surus_sim::runner::run::run;
 /// Runs what `surus sim --faults long_step` runs, with and without `--clustered`.
 #[test]
 fn random_long_steps_keep_every_promise() {
-    let seeds = if std::env::var_os("SURUS_ALL").is_some() { 150 } else { 6 };
+    let seeds = if std::env::var_os("SURUS_ALL").is_some() { 150 } else { 9 };
     let mut longest_ms = 0;
     for (seed, clustered) in (0..seeds).flat_map(|seed| [(seed, false), (seed, true)]) {
         let plan = Plan::generate_with(seed, &PlanConstraints { clustered, ..Default::default() });
