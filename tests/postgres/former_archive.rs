@@ -59,7 +59,11 @@ async fn standby_cluster(fixture: &Fixture) -> RealNode {
     let section = json!({"restore_command": restore, "recovery_min_apply_delay": "1h"});
     let config = json!({"ttl": 30, "loop_wait": 1, "retry_timeout": 1, "standby_cluster": section});
     let epoch = daemon.epoch();
-    commit_command(&mut daemon, Command::Initialised { epoch, system_identifier, config }).await;
+    commit_command(
+        &mut daemon,
+        Command::Initialised { epoch, system_identifier, config, defaults: None },
+    )
+    .await;
     daemon
 }
 

@@ -35,7 +35,7 @@ async fn primary(dir: &Path, more: &str) -> RealNode {
     let system_identifier =
         server.control().await.expect("read the control file").system_identifier;
     let config = serde_json::json!({});
-    let initialized = Command::Initialised { epoch, system_identifier, config };
+    let initialized = Command::Initialised { epoch, system_identifier, config, defaults: None };
     done(&mut daemon, Operation::Propose { command: initialized }).await;
     daemon
 }

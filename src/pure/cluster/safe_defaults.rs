@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use super::facts::Facts;
-use super::state::command::Outcome;
+use super::state::command::{Command, Outcome};
+use super::state::feature_level::SAFE_DEFAULTS;
 use super::state::{ClusterState, Member};
 use crate::config::{CrossSite, SafeDefaults, SynchronousMode};
 
@@ -16,28 +17,44 @@ impl ClusterState {
         voters_max: usize,
         leader: Option<&Facts>,
     ) -> Option<SafeDefaults> {
-        let reported = leader.and_then(|facts| facts.sql.as_ref()?.has_own_standby_names);
-        let synchronous_mode = match (reported, self.safe_defaults) {
+        self.config.as_ref()?;
+        let is_off = match (leader.and_then(has_own_names), self.safe_defaults) {
             // The first entry changes a running cluster, which a pause forbids.
             (_, None) if self.is_paused() => return None,
-            (Some(true), _) => SynchronousMode::Off,
-            (Some(false), _) => SynchronousMode::Quorum,
-            (None, Some(recorded)) => recorded.synchronous_mode,
-            (None, None) if self.config.is_none() => SynchronousMode::Quorum,
+            (Some(has_own_names), _) => has_own_names,
+            (None, Some(recorded)) => recorded.synchronous_mode == SynchronousMode::Off,
             // The commits of an existing primary may wait for the operator's standbys.
             (None, None) => return None,
         };
+        let wanted = self.wanted_defaults(voters_max, is_off);
+        (self.safe_defaults != Some(wanted)).then_some(wanted)
+    }
+
+    /// Adds the defaults to a command that creates the cluster, so that they apply from its first
+    /// commit. `own` is the report of the proposer.
+    pub(crate) fn add_first_defaults(
+        &self,
+        command: &mut Command,
+        voters_max: usize,
+        own: Option<&Facts>,
+    ) {
+        let Command::Initialised { defaults, .. } = command else { return };
+        let is_off = own.and_then(has_own_names) == Some(true);
+        let is_supported = self.check_member_versions(SAFE_DEFAULTS).is_ok();
+        *defaults = is_supported.then(|| self.wanted_defaults(voters_max, is_off));
+    }
+
+    fn wanted_defaults(&self, voters_max: usize, is_off: bool) -> SafeDefaults {
         let sites: BTreeSet<&str> = self.possible_standbys().filter_map(Member::site).collect();
-        let wanted = SafeDefaults {
-            synchronous_mode,
+        SafeDefaults {
+            synchronous_mode: if is_off { SynchronousMode::Off } else { SynchronousMode::Quorum },
             synchronous_node_count: self.default_node_count(voters_max),
             // Within one site, `prefer_remote` would only reduce the quorum to a single standby.
             synchronous_cross_site: match sites.len() {
                 0 | 1 => CrossSite::Any,
                 _ => CrossSite::PreferRemote,
             },
-        };
-        (self.safe_defaults != Some(wanted)).then_some(wanted)
+        }
     }
 
     /// Returns the number of standbys with which a failover survives as many failures as Raft does.
@@ -57,11 +74,15 @@ impl ClusterState {
 
     /// Records the defaults. That changes the effective configuration, and so its version.
     pub(super) fn set_defaults(&mut self, index: u64, defaults: SafeDefaults) -> Outcome {
-        if self.safe_defaults.replace(defaults) != Some(defaults) && self.config.is_some() {
+        if self.safe_defaults.replace(defaults) != Some(defaults) {
             self.config_version = index;
         }
         Outcome::Done
     }
+}
+
+fn has_own_names(report: &Facts) -> Option<bool> {
+    report.sql.as_ref()?.has_own_standby_names
 }
 
 #[cfg(test)]
@@ -71,7 +92,6 @@ mod tests {
     use super::*;
     use crate::cluster::facts::sql::SqlFacts;
     use crate::cluster::state::Pause;
-    use crate::cluster::state::command::Command;
     use crate::config::Tags;
 
     /// Returns a cluster with one member per letter: `w` is a witness, `f` has `nofailover`, `s`
@@ -110,7 +130,7 @@ mod tests {
             (".......", 7, 3),
         ];
         for (members, voters_max, count) in counts {
-            let defaults = cluster(members).defaults_to_record(voters_max, None).expect("an entry");
+            let defaults = cluster(members).wanted_defaults(voters_max, false);
             assert_eq!(defaults.synchronous_node_count, count, "{members}, {voters_max}");
         }
         let mut stopped = cluster(".....");
@@ -120,9 +140,7 @@ mod tests {
 
     #[test]
     fn remote_standbys_are_preferred_only_if_there_can_be_one() {
-        let rule = |members| {
-            cluster(members).defaults_to_record(5, None).expect("an entry").synchronous_cross_site
-        };
+        let rule = |members| cluster(members).wanted_defaults(5, false).synchronous_cross_site;
         assert_eq!([rule("..."), rule("AAA"), rule("AA.")], [CrossSite::Any; 3]);
         assert_eq!([rule("ABC"), rule("AABBw")], [CrossSite::PreferRemote; 2]);
     }
@@ -155,6 +173,22 @@ mod tests {
         assert!(state.check_command_supported(&Command::SetDefaults { defaults }).is_ok());
         state.members.get_mut(&3).expect("the witness").version = "0.10.0".into();
         assert!(state.check_command_supported(&Command::SetDefaults { defaults }).is_err());
+    }
+
+    #[test]
+    fn creation_has_the_defaults_if_every_member_reads_them() {
+        let first = |state: &ClusterState, own| {
+            let (system_identifier, config) = (String::from("7"), json!({}));
+            let mut command =
+                Command::Initialised { epoch: 1, system_identifier, config, defaults: None };
+            state.add_first_defaults(&mut command, 5, Some(&report(own)));
+            serde_json::to_value(command).expect("JSON")["Initialised"]["defaults"].clone()
+        };
+        let mut state = cluster("...");
+        assert_eq!(first(&state, None), json!(SafeDefaults::FIRST));
+        assert_eq!(first(&state, Some(true))["synchronous_mode"], "off");
+        state.members.get_mut(&3).expect("a member").version = "0.10.0".into();
+        assert!(first(&state, None).is_null());
     }
 
     /// The text is a stored format.

@@ -185,7 +185,10 @@ impl Consensus {
     }
 
     fn propose(&mut self, ticket: u64, command: Command) {
-        let command = with_record(&context_of!(self), &self.evidence.seen, command);
+        let ctx = context_of!(self);
+        let mut command = with_record(&ctx, &self.evidence.seen, command);
+        let own = self.gossip.facts_of(self.own.id);
+        ctx.cluster.add_first_defaults(&mut command, ctx.voters_max(), own);
         if let Some(epoch) = self.holder.relinquish(command.without_record()) {
             self.joining.relinquished(&mut self.out, epoch);
         }

@@ -128,6 +128,7 @@ impl Flow for ClusterInit {
                     epoch,
                     system_identifier: self.system_identifier.clone(),
                     config: self.config.clone(),
+                    defaults: None,
                 },
             },
             Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Immediate },

@@ -239,8 +239,12 @@ fn must_react(step: Step) -> bool {
 fn generate(random: &mut Random) -> Vec<Run> {
     let mut log = Log::with_three_members();
     log.grant(1);
-    let creation =
-        Initialised { epoch: EPOCH, system_identifier: "771".into(), config: config(false) };
+    let creation = Initialised {
+        epoch: EPOCH,
+        system_identifier: "771".into(),
+        config: config(false),
+        defaults: None,
+    };
     log.commit(1, creation).expect("the cluster is created");
     let (mut remote, mut is_requested) = (any_remote(random), false);
     let input = FlowInput::StandbyLeader { epoch: EPOCH, remote: remote.clone() };

@@ -12,7 +12,7 @@ use super::{
 use crate::cluster::RaftId;
 use crate::cluster::cutover::Step;
 use crate::cluster::state::rollout::Change;
-use crate::config::{HISTORY_MAX, SynchronousMode};
+use crate::config::{HISTORY_MAX, SafeDefaults, SynchronousMode};
 use crate::postgres::slot::names_collide;
 use crate::postgres::wal::timeline_history::Switch;
 
@@ -72,8 +72,8 @@ impl ClusterState {
                 self.release(epoch, shutdown, (hand_over_to, carried_out))
             }
             Command::Retime { epoch, ttl_ms, expected } => self.retime(epoch, ttl_ms, expected),
-            Command::Initialised { epoch, system_identifier, config } => {
-                self.initialised(index, epoch, system_identifier, config)
+            Command::Initialised { epoch, system_identifier, config, defaults } => {
+                self.initialised(index, epoch, system_identifier, (config, defaults))
             }
             Command::InitialiseFailed { epoch, node, reason, at } => {
                 self.initialise_failed(epoch, node, reason, at)
@@ -230,7 +230,13 @@ impl ClusterState {
         self.with_lease(epoch, |s| (s.sync, s.sync_version) = (sync, index))
     }
 
-    fn initialised(&mut self, index: u64, epoch: u64, sysid: String, config: Value) -> Outcome {
+    fn initialised(
+        &mut self,
+        index: u64,
+        epoch: u64,
+        sysid: String,
+        (config, defaults): (Value, Option<SafeDefaults>),
+    ) -> Outcome {
         if self.initialize == (Initialize::Done { system_identifier: sysid.clone() }) {
             // A node that crashed before it received the outcome has proposed this again.
             return self.with_lease(epoch, |_| {});
@@ -239,7 +245,7 @@ impl ClusterState {
             return Outcome::refused("the cluster already exists");
         }
         self.with_lease(epoch, |s| {
-            s.config = Some(config);
+            (s.config, s.safe_defaults) = (Some(config), defaults);
             s.config_version = index;
             // Do this before setting the system identifier, because a cluster that is created as a
             // standby was never a primary cluster.

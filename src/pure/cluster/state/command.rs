@@ -143,6 +143,9 @@ pub enum Command {
         system_identifier: String,
         /// The initial dynamic configuration.
         config: Value,
+        /// The first defaults, if every member can read them. Filled in by the consensus layer.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        defaults: Option<SafeDefaults>,
     },
     /// Creating the cluster failed. This releases the lease.
     InitialiseFailed {

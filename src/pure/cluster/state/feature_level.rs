@@ -13,7 +13,7 @@ pub(crate) const LOCAL_COMMITS: Version = [0, 11, 0];
 /// The first version that can read the set that a leader names before its promotion.
 pub(crate) const FIRST_SET: Version = [0, 11, 0];
 /// The first version that can read the recorded defaults.
-const SAFE_DEFAULTS: Version = [0, 11, 0];
+pub(crate) const SAFE_DEFAULTS: Version = [0, 11, 0];
 
 impl Command {
     /// Returns the oldest supported version that can read this command. If the command sets a
@@ -24,7 +24,9 @@ impl Command {
                 LOCAL_COMMITS
             }
             Command::SetSync { sync: Some(sync), .. } if sync.records_floor() => FIRST_SET,
-            Command::SetDefaults { .. } => SAFE_DEFAULTS,
+            Command::SetDefaults { .. } | Command::Initialised { defaults: Some(_), .. } => {
+                SAFE_DEFAULTS
+            }
             Command::AddHistory { .. }
             | Command::ClearFailover { .. }
             | Command::Cutover(_)

@@ -117,7 +117,12 @@ pub(crate) mod tests {
         [
             Command::PatchConfig { patch: nested(levels) },
             Command::SetConfig { value: nested(levels), expected: None },
-            Command::Initialised { epoch: 4, system_identifier, config: nested(levels) },
+            Command::Initialised {
+                epoch: 4,
+                system_identifier,
+                config: nested(levels),
+                defaults: None,
+            },
             Command::SetMember { id: 2, member },
         ]
     }

@@ -19,7 +19,10 @@ fn failed_bootstrap_leaves_no_timeline() {
     (state.epoch, state.lease) = (2, lease(2));
     let (system_identifier, config) = (String::from("7"), Value::Null);
     assert_eq!(
-        state.apply(10, Command::Initialised { epoch: 2, system_identifier, config }),
+        state.apply(
+            10,
+            Command::Initialised { epoch: 2, system_identifier, config, defaults: None }
+        ),
         Outcome::Done
     );
     assert_eq!(state.timelines.shared_position(1, Lsn(500)), Some((1, Lsn(500))));
@@ -303,7 +306,8 @@ fn cluster_is_initialized_only_once() {
     let mut state = ClusterState { lease, ..leaderless() };
     let mut created = |epoch, system_identifier: &str| {
         let (system_identifier, config) = (system_identifier.to_owned(), Value::Null);
-        state.apply(9, Command::Initialised { epoch, system_identifier, config }) == Outcome::Done
+        state.apply(9, Command::Initialised { epoch, system_identifier, config, defaults: None })
+            == Outcome::Done
     };
     assert!(created(4, "7") && !created(4, "8") && !created(3, "7"));
     assert_eq!(state.config, None, "the repeated command changes nothing");
