@@ -1,6 +1,6 @@
 scenario: >-
   An application has created its own logical slot. The slot survives a loss of the majority, in which
-  the primary becomes a standby. It is dropped once another member has become the primary.
+  the primary becomes a standby. It also survives two switchovers and a failover.
 source: conformance SL-6
 cluster:
   seed: 22
@@ -15,6 +15,8 @@ story:
   - {at_ms: 55000, expect: {leader: none}}
   - {at_ms: 95000, expect: {leader: n0, consumer_begins: 1, slots: 2}}
   - {at_ms: 96000, fault: {order: {target: n1, failover: false, in_ms: 0}}}
-  - {at_ms: 125000, expect: {leader: n1, consumer_begins: 2}}
+  - {at_ms: 125000, expect: {leader: n1, consumer_begins: 1}}
   - {at_ms: 126000, fault: {order: {target: n0, failover: false, in_ms: 0}}}
-  - {at_ms: 155000, expect: {leader: n0, consumer_begins: 3}}
+  - {at_ms: 155000, expect: {leader: n0, consumer_begins: 1}}
+  - {at_ms: 156000, fault: {power_cut: {target: n0, ms: 20000}}}
+  - {at_ms: 195000, expect: {leader: another, consumer_begins: 1}}

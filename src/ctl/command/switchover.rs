@@ -68,16 +68,16 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         line(&format!("warning: {text}"));
     }
     let mut force = task.force;
+    let candidates = in_site(&all, task.site.as_deref());
+    let lost = slot_loss_warning(&body, &candidates, candidate.as_deref()).filter(|_| at.is_none());
+    lost.iter().filter(|_| task.force).for_each(|text| line(text));
     if !task.force {
         print_findings(
             client,
             &dry_run_path(task, Some(&named), candidate.as_deref(), at.as_deref()),
         );
-        let all = in_site(&all, task.site.as_deref());
         // Print a notice, not another prompt, because scripts answer patronictl's prompts in order.
-        if let Some(lost) =
-            slot_loss_warning(&body, &all, candidate.as_deref()).filter(|_| at.is_none())
-        {
+        if let Some(lost) = lost {
             line(&lost);
             force = true;
         }
@@ -182,8 +182,8 @@ fn rewind_warnings(body: &Cluster) -> impl Iterator<Item = String> {
     })
 }
 
-/// Returns a warning with the number of logical slots whose consumers would have to resynchronize
-/// on the candidate (by default the best one). Returns `None` if there are no such slots.
+/// Returns a warning about the logical slots whose consumers would have to resynchronize on
+/// the candidate (by default the best one). Returns `None` if there are no such slots.
 fn slot_loss_warning(body: &Cluster, all: &[Member], candidate: Option<&str>) -> Option<String> {
     let may_lead = |member: &&Member| {
         let is_selected = candidate.is_none_or(|name| name == member.name);
@@ -193,11 +193,17 @@ fn slot_loss_warning(body: &Cluster, all: &[Member], candidate: Option<&str>) ->
         is_selected && is_running_replica && !member.row.nofailover()
     };
     let unready_slots = |member: &Member| {
-        body.surus.members.get(&member.name).map_or(0, |it| it.logical_slots_not_ready)
+        let details = body.surus.members.get(&member.name);
+        details.map(|it| (it.logical_slots_not_ready, it.slots_without_copy.join(", ")))
     };
-    let slots = all.iter().filter(may_lead).map(unready_slots).min().filter(|slots| *slots > 0)?;
+    let (slots, names) =
+        all.iter().filter(may_lead).map(unready_slots).min()?.filter(|it| it.0 > 0)?;
+    // A daemon of version 0.10.0 reports no names.
+    let names = if names.is_empty() { names } else { format!("No usable copy of {names}. ") };
     let next = candidate.unwrap_or("the next leader");
-    Some(format!("Consumers of {slots} logical slot(s) would have to resynchronize on {next}"))
+    Some(format!(
+        "{names}Consumers of {slots} logical slot(s) would have to resynchronize on {next}"
+    ))
 }
 
 /// Asks whether to replace the scheduled switchover. Returns false if none is scheduled.

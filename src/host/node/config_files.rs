@@ -131,6 +131,7 @@ async fn files_in_role(
     };
     let config_dir = server.config_dir().display().to_string();
     let synchronizes_slots = standby.is_some() && needs_slot_worker(context);
+    let copies_slots = standby.is_some() && needs_slot_feedback(context);
     let mut rendered = settings::parameters(&settings::Server {
         scope: &context.config().scope,
         listen_addresses: &config.listen_addresses,
@@ -141,11 +142,13 @@ async fn files_in_role(
         control: &control.settings,
         standby: standby.is_some(),
         synchronous_standby_names: sync_names.as_deref(),
-        decodes: needs_logical_level(context, server, synchronizes_slots).await?,
+        decodes: needs_logical_level(context, server, synchronizes_slots || copies_slots).await?,
         known: None,
     });
     if synchronizes_slots {
         settings::enable_slot_worker(&mut rendered.parameters);
+    } else if copies_slots {
+        settings::enable_feedback(&mut rendered.parameters);
     }
     rendered.warnings.iter().for_each(|it| context.warn_once(&format!("configuration: {it}")));
     let mut used = rendered.parameters.clone();
@@ -243,14 +246,19 @@ pub(super) fn needs_slot_worker(context: &NodeContext) -> bool {
     !context.never_leads() && context.slot_synchronization().needs_worker()
 }
 
+/// Returns true if this node, as a standby, needs `hot_standby_feedback` for undeclared slots.
+pub(super) fn needs_slot_feedback(context: &NodeContext) -> bool {
+    context.slot_synchronization().needs_feedback(context.never_leads())
+}
+
 /// Returns true if Surus sets `wal_level = logical`.
 ///
-/// Before version 19, slot synchronization needs that level. PostgreSQL also refuses to start with a
+/// Before version 19, a copy of a slot needs that level. PostgreSQL also refuses to start with a
 /// logical slot at a lower one, and an operator who lowers it too early must not lose the server.
 async fn needs_logical_level(
     context: &NodeContext,
     server: &Server,
-    synchronizes_slots: bool,
+    gets_copies: bool,
 ) -> Result<bool, Problem> {
     if !logical::wanted(&context.dynamic()).is_empty() {
         return Ok(true);
@@ -259,7 +267,7 @@ async fn needs_logical_level(
         return Ok(false);
     }
     let server = server.clone();
-    Ok(synchronizes_slots || blocking(move || server.has_logical_slots()).await??)
+    Ok(gets_copies || blocking(move || server.has_logical_slots()).await??)
 }
 
 /// Reads the control file, or returns defaults if a base backup in progress has none yet.

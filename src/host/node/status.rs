@@ -119,7 +119,8 @@ impl NodeContext {
         let state = if is_isolated { PgState::Stopped } else { self.pg_state() };
         let first = self.with_first_config(BootstrapFacts::of);
         let build = progress::progress(self);
-        let logical_slots_ready = logical::count_ready(self);
+        let (logical_slots_ready, slot_copies) =
+            (logical::count_ready(self), logical::report(self));
         let mut seen = self.seen.borrow_mut();
         seen.serial += 1;
         if self.view().cluster.leader().is_some() {
@@ -168,6 +169,7 @@ impl NodeContext {
             disk_hangs: seen.server.disk_prevents_leading(),
             postmaster_hangs: seen.server.postmaster_hangs,
             logical_slots_ready,
+            slot_copies,
             detached_at: self.flows.borrow().detached_at(),
             failed_timeline: self.flows.borrow().failed_timeline(),
             certificate: self.rest.own_fingerprint(),

@@ -97,7 +97,8 @@ pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report,
         true => server.next_transaction().await.ok(),
         false => None,
     };
-    let (timeline, _) = leave_recovery(context, (&server, session), timeline).await?;
+    let promotion = leave_recovery(context, (&server, session), timeline);
+    let (timeline, _) = logical::promote_with_gap(context, &server, promotion).await?;
     let server = context.server()?; // a restart may have changed its port
     let history = server.own_history(timeline)?.unwrap_or_default();
     let history = context.view().cluster.timelines.abbreviate(history);

@@ -11,11 +11,12 @@ use super::format::units::ago;
 use super::snapshot::{SUSPENDED, Snapshot, valid_sql_facts};
 use super::{members, sites, standby_cluster};
 use crate::cluster::RaftId;
-use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::facts::slot_copies::CopyState;
+use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::slots::cascade::{is_fed_by_archive, upstream_chain};
-use crate::cluster::slots::logical::wanted;
+use crate::cluster::slots::logical::{followed, unready};
 use crate::cluster::slots::synchronization::streams_from_leader;
 use crate::cluster::state::{ClusterState, Member};
 use crate::postgres::state::PgState;
@@ -300,8 +301,9 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
         certificate: facts.certificate.clone(),
         watchdog_failed: facts.watchdog_failed,
         remarks: facts.remarks.clone(),
-        logical_slots_not_ready: not_ready,
-        slots_need_restart: (not_ready > 0).then(|| slots_for_restart(snapshot, facts)),
+        logical_slots_not_ready: not_ready.len(),
+        slots_need_restart: (!not_ready.is_empty()).then(|| slots_for_restart(snapshot, facts)),
+        slots_without_copy: not_ready,
         recovery: facts.recovery.as_ref().map(|recovery| recovery.text()),
         build: facts.build.as_deref().cloned(),
         step: facts.step.filter(|_| snapshot.heard(id).is_some()),
@@ -310,33 +312,40 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
     }
 }
 
-/// Returns the names of the permanent logical slots that this replica gets only at its next
-/// restart, which the operator must initiate.
-fn slots_for_restart(snapshot: &Snapshot, facts: &Facts) -> Vec<String> {
-    let sql = facts.sql.as_ref().filter(|_| !snapshot.dynamic.restarts_for_slots);
-    let Some(sql) = sql else { return Vec::new() };
+fn leaders_slots<'a>(snapshot: &Snapshot<'a>) -> &'a [Slot] {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
-    let leaders = leader.and_then(|heard| heard.facts.sql.as_ref()).map_or(&[][..], |it| &it.slots);
+    leader.and_then(|heard| heard.facts.sql.as_ref()).map_or(&[][..], |it| &it.slots)
+}
+
+/// Returns the names of the logical slots that this replica gets only at its next restart, which
+/// the operator must initiate.
+fn slots_for_restart(snapshot: &Snapshot, facts: &Facts) -> Vec<String> {
+    let Some(sql) = &facts.sql else { return Vec::new() };
+    let leaders = leaders_slots(snapshot);
+    let awaits_operator = |name: &str| {
+        !snapshot.dynamic.restarts_for_slots
+            || facts.slot_copy(name) == Some(CopyState::AwaitsRestart)
+    };
     // Surus creates a missing slot with the `failover` property.
     let by_postgresql = |name: &str| {
         Version(sql.server_version).has(Feature::FAILOVER_SLOTS)
             && streams_from_leader(&snapshot.view.cluster, facts.raft_id)
             && leaders.iter().all(|slot| slot.name != name || slot.failover)
     };
-    let names = wanted(snapshot.dynamic).into_iter().map(|(name, _)| name);
-    let names = names.filter(|name| !by_postgresql(name));
+    let names = followed(snapshot.dynamic, leaders).into_iter().map(|(name, _)| name);
+    let names = names.filter(|name| awaits_operator(name) && !by_postgresql(name));
     names.filter(|name| !sql.slots.iter().any(|slot| slot.name == *name)).collect()
 }
 
-/// Returns the number of permanent logical slots whose consumers could not continue on this replica
-/// if it were promoted now.
-fn slots_not_ready(snapshot: &Snapshot, id: RaftId, facts: &Facts) -> usize {
+/// Returns the names of the logical slots whose consumers could not continue on this replica if
+/// it were promoted now.
+fn slots_not_ready(snapshot: &Snapshot, id: RaftId, facts: &Facts) -> Vec<String> {
     let follows = valid_sql_facts(facts).is_some_and(|sql| sql.in_recovery);
     if !follows || facts.nofailover() {
-        return 0;
+        return Vec::new();
     }
     match is_fed_by_archive(&upstream_chain(&snapshot.view.cluster, id)) {
-        true => 0,
-        false => wanted(snapshot.dynamic).len().saturating_sub(facts.logical_slots_ready),
+        true => Vec::new(),
+        false => unready(facts, &followed(snapshot.dynamic, leaders_slots(snapshot))),
     }
 }

@@ -10,6 +10,7 @@ pub mod poll_sequence;
 pub(super) mod pooler;
 pub mod promotion_hold;
 pub mod remote_activity;
+pub mod slot_copies;
 pub mod slot_gap;
 pub mod sql;
 pub mod unlogged_rows;
@@ -33,6 +34,7 @@ use failure::Failure;
 use outage::{Component, Outage};
 use pooler::PoolerFacts;
 use remote_activity::Activity;
+use slot_copies::{CopyState, SlotCopies};
 use slot_gap::SlotGap;
 use sql::{SqlFacts, SqlFailure};
 use unlogged_rows::UnloggedRows;
@@ -133,9 +135,12 @@ pub struct Facts {
     /// Whether the server has any other outage. `outages` has the symptoms.
     #[serde(default)]
     pub postmaster_hangs: bool,
-    /// Number of permanent logical slots whose consumers could continue on this node.
+    /// Number of logical slots whose consumers could continue on this node.
     #[serde(default)]
     pub logical_slots_ready: usize,
+    /// The state of each logical slot that needs copies. `None` if the node knows of none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slot_copies: Option<Box<SlotCopies>>,
     /// Index of the entry that ended the last lease whose holder this standby deliberately detached
     /// from, or 0 if none. Its position includes everything that it confirmed to that leader.
     #[serde(default)]
@@ -238,6 +243,11 @@ pub struct Facts {
 }
 
 impl Facts {
+    /// Returns the state of a logical slot on this node, if the node reports it.
+    pub(crate) fn slot_copy(&self, name: &str) -> Option<CopyState> {
+        self.slot_copies.as_ref()?.0.get(name).copied()
+    }
+
     /// Completes a driver's observations with what the consensus has added to the node's last
     /// `published` report. Both drivers use the result for the node's own decisions.
     pub fn completed_from(mut self, published: Option<&Facts>) -> Facts {

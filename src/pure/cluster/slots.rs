@@ -2,6 +2,7 @@
 //! would retain WAL until the disk is full. The slots on a replica track the leader's slots, so
 //! that a member that is down during a leader change can resume where it stopped.
 pub mod cascade;
+pub mod consumer_gap;
 pub mod logical;
 pub mod replica;
 pub mod restarts;
@@ -9,6 +10,7 @@ pub mod retention;
 pub mod successor;
 pub mod synchronization;
 pub mod synchronized;
+pub mod undeclared;
 pub mod unusable;
 pub mod watch;
 

@@ -3,9 +3,11 @@ use super::{Finding, warning};
 use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
-use crate::cluster::facts::sql::{Slot, SqlFacts};
-use crate::cluster::slots::logical::wanted;
+use crate::cluster::facts::slot_copies::CopyState;
+use crate::cluster::facts::sql::Slot;
+use crate::cluster::slots::logical::{followed, lost_on};
 use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader};
+use crate::cluster::slots::undeclared::{are_copied, is_lasting};
 use crate::postgres::slot::{reserved_slot, slot_name};
 use crate::postgres::version::Version;
 
@@ -14,13 +16,11 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let primary =
         leader.and_then(|heard| valid_sql_facts(&heard.facts)).filter(|sql| !sql.in_recovery);
     let Some(primary) = primary else { return Vec::new() };
-    let permanent = wanted(snapshot.dynamic);
-    let is_permanent = |slot: &Slot| permanent.iter().any(|(name, _)| *name == slot.name);
-    // PostgreSQL names its short-lived table synchronization slots `pg_*`.
-    let is_relevant = |slot: &&Slot| !slot.physical && !slot.lost && !slot.name.starts_with("pg_");
-    let slots = primary.slots.iter().filter(is_relevant);
+    let followed = followed(snapshot.dynamic, &primary.slots);
+    let is_followed = |slot: &Slot| followed.iter().any(|(name, _)| *name == slot.name);
+    let slots = primary.slots.iter().filter(|slot| is_lasting(slot));
     let (copied, uncopied): (Vec<&Slot>, Vec<&Slot>) =
-        slots.partition(|slot| slot.failover || is_permanent(slot));
+        slots.partition(|slot| slot.failover || is_followed(slot));
 
     let (mut found, mut has_successor) = (Vec::new(), false);
     for (id, member, heard) in snapshot.members() {
@@ -29,29 +29,38 @@ pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
         };
         let Some(standby) = valid_sql_facts(facts).filter(|sql| sql.in_recovery) else { continue };
         has_successor = true;
-        let is_ready = are_permanent_copies_ready(facts, standby, &is_permanent);
+        let lost = lost_on(facts, primary, snapshot.dynamic);
         for slot in &copied {
             let own = standby.slots.iter().find(|own| own.name == slot.name && !own.lost);
-            let is_usable = own.is_some_and(|own| own.synced || is_permanent(slot) && is_ready);
+            let is_usable = own
+                .is_some_and(|own| own.synced || is_followed(slot) && !lost.contains(&slot.name));
             if !is_usable {
-                let finding = missing_copy(snapshot, id, (slot, is_permanent(slot)), own);
+                let finding = missing_copy(snapshot, (id, facts), (slot, is_followed(slot)), own);
                 found.push(finding.of(&member.name));
             }
         }
     }
-    let is_reported =
-        |slot: &&Slot| has_successor && !slot.is_ignored(&snapshot.dynamic.ignored_slots);
+    // While undeclared slots are copied, any other slot is ignored or is still being created.
+    let is_reported = |slot: &&Slot| {
+        has_successor
+            && !are_copied(snapshot.dynamic)
+            && !slot.is_ignored(&snapshot.dynamic.ignored_slots)
+    };
     found.extend(uncopied.into_iter().filter(is_reported).map(not_copied));
     found
 }
 
 /// Reports the slots on standbys that retain rows, and that nothing has advanced since the last
-/// promotion. Surus does not drop them, because a consumer may still return to that member.
+/// promotion. Surus does not drop them at once, because a consumer may still return to that member.
 pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
     let Some(promotion) = snapshot.view.cluster.history.last() else { return Vec::new() };
     let members = snapshot.view.cluster.members.values().map(|member| slot_name(&member.name));
     let permanent = snapshot.dynamic.permanent_slots.iter().map(|slot| slot.name.clone());
-    let maintained: Vec<String> = members.chain(permanent).collect();
+    let primary = snapshot.primary_facts().and_then(valid_sql_facts);
+    let copied = followed(snapshot.dynamic, primary.map_or(&[][..], |sql| &sql.slots));
+    let copied = copied.into_iter().map(|(name, _)| name);
+    let maintained: Vec<String> = members.chain(permanent).chain(copied).collect();
+    let is_lost = |name: &str| snapshot.primary_facts().and_then(|it| it.slot_copy(name)).is_some();
     let is_left = |slot: &&Slot| {
         let is_idle = !slot.active && !slot.synced && !maintained.contains(&slot.name);
         let retains_rows = !slot.lost && (slot.xmin, slot.catalog_xmin) != (0, 0);
@@ -70,6 +79,11 @@ pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
                 Some(reserved) if reserved == name.as_str() => {
                     "restart PostgreSQL on this member with `surus ctl restart`".to_owned()
                 }
+                _ if is_lost(name) => String::from(
+                    "the primary has lost the slot, and this copy is dropped after \
+                     member_slots_ttl; until then, its consumer can resume after a switchover to \
+                     this member if the copy was ready, or on the standby from PostgreSQL 16 on",
+                ),
                 _ => format!(
                     "unless its consumer will return to this member, run SELECT \
                      pg_drop_replication_slot('{name}') there"
@@ -81,29 +95,20 @@ pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
     found
 }
 
-/// A member reports only how many of its copies of permanent slots are ready.
-fn are_permanent_copies_ready(
-    facts: &Facts,
-    standby: &SqlFacts,
-    is_permanent: &impl Fn(&Slot) -> bool,
-) -> bool {
-    facts.logical_slots_ready >= standby.slots.iter().filter(|slot| is_permanent(slot)).count()
-}
-
 fn not_copied(slot: &Slot) -> Finding {
     let name = &slot.name;
     warning(
         "slot_not_copied",
         format!("the logical slot {name} is not copied to the replicas; a failover would lose it"),
-        "add it to `slots`, or enable its `failover` property (PostgreSQL 17 and later); if its loss \
-         is acceptable, add it to `ignore_slots`",
+        "Surus copies it when all members run 0.11.0 or later and `use_slots` is true; if its \
+         loss is acceptable, add it to `ignore_slots`",
     )
 }
 
 fn missing_copy(
     snapshot: &Snapshot,
-    member: RaftId,
-    (slot, is_permanent): (&Slot, bool),
+    (member, facts): (RaftId, &Facts),
+    (slot, is_followed): (&Slot, bool),
     own: Option<&Slot>,
 ) -> Finding {
     let name = &slot.name;
@@ -115,7 +120,23 @@ fn missing_copy(
             "a local slot of the same name stops PostgreSQL's slot synchronization; run SELECT \
              pg_drop_replication_slot('{name}') on this member"
         )
-    } else if is_direct || is_permanent {
+    } else if facts.slot_copy(name) == Some(CopyState::NameIsTaken) {
+        format!(
+            "this standby has its own slot of that name; give its consumer a slot with another \
+             name, and run SELECT pg_drop_replication_slot('{name}') on this member"
+        )
+    } else if is_followed && own.is_none() && !(is_direct && slot.failover) {
+        let awaits_operator = !snapshot.dynamic.restarts_for_slots
+            || facts.slot_copy(name) == Some(CopyState::AwaitsRestart);
+        let when = match awaits_operator {
+            true => "which you must request with `surus ctl restart`",
+            false => "which happens when no client is running a statement",
+        };
+        format!(
+            "the copy takes effect at a restart of this member, {when}; \
+             if the member no longer has the slot's WAL, the consumer must advance first"
+        )
+    } else if is_direct || is_followed {
         String::from(
             "a copy becomes usable after the slot's consumer has advanced; if it does not, check the \
              logs of Surus and PostgreSQL on this member",

@@ -61,6 +61,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         bootstrap_ttl_ms: Some(ctx.plan.ttl_ms),
         begins_as_standby: ctx.plan.standby,
         logical_slots_ready: logical_slots_ready(host),
+        slot_copies: host.disk.slots.known.report(),
         detached_at: host.daemon.as_ref().map_or(0, Daemon::detached_at),
         failed_timeline: host.daemon.as_ref().map_or(0, Daemon::failed_timeline),
         archived_histories: host.daemon.as_ref().and_then(|daemon| daemon.archived_histories),

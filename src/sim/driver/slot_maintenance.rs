@@ -59,7 +59,7 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &mut Context) 
     };
     let kept = node.slots()?;
     let (keeps_unused, made) = (keeps_unused_slots(node), &host.disk.slots.known);
-    let is_made = |name: &str| made.is_managed(name);
+    let is_made = |name: &str| made.expires(name);
     let (_, due) = kept.orphans(&mut daemon.orphans, sql, dynamic, &is_made, keeps_unused, now);
     let slots = &mut host.postgres.cluster_mut()?.slots;
     let round = Round { node, slots, end, needs, now };
@@ -113,7 +113,7 @@ mod tests {
         let slots = &mut host.postgres.cluster_mut().expect("the host has a data directory").slots;
         for name in ["cdc", "tool"] {
             let of = Decoding { database: "db".into(), plugin: "pgoutput".into() };
-            slots.logical.insert(name.into(), LogicalSlot { of, confirmed: 1 });
+            slots.logical.insert(name.into(), LogicalSlot::new(of, 1));
         }
         let rows = slots.rows();
         host.disk.slots.known.observe(&["cdc"], &rows, &rows, 1);

@@ -1,8 +1,7 @@
-//! The consumer of a permanent logical slot, which records every change that it receives.
+//! The consumer of a logical slot, which records every change that it receives.
 //!
-//! A consumer that resumes from a position it tracks itself is deliberately not modeled. Up to
-//! PostgreSQL 16, such a consumer can miss what the next leader writes before that position
-//! (docs/slots.md).
+//! A consumer that resumes from a position it tracks itself is deliberately not modeled. Only a
+//! gap in the WAL protects such a consumer (docs/slots.md), and the simulated WAL has no gaps.
 use std::collections::BTreeSet;
 
 use crate::postgres::slots::LogicalSlot;

@@ -47,7 +47,7 @@ pub fn maintain_logical_slots(world: &mut World, at: usize) {
     if sql.in_recovery {
         if host.may_begin_task() {
             drop_unusable(&mut world.hosts[at], &sql, &world.ctx);
-            let finding = follow(world, at, &wanted, &sql);
+            let finding = follow(world, at, &sql);
             world.checks.record("I-SL", finding);
         }
     } else if let Some((epoch, _)) = lease {
@@ -58,13 +58,16 @@ pub fn maintain_logical_slots(world: &mut World, at: usize) {
 /// Installs the staged slot copies before a start as a standby. pg_rewind and pg_basebackup leave
 /// neither slots nor `standby.signal`.
 pub fn install(host: &mut Host) {
-    let notes = &mut host.disk.slots;
+    let (notes, daemon) = (&mut host.disk.slots, host.daemon.as_ref());
     let Some(cluster) = host.postgres.cluster_mut() else { return };
     if !cluster.standby || cluster.slots.logical.is_empty() {
         notes.known.follow();
+        cluster.slots.logical.values_mut().for_each(|slot| slot.is_copy = true);
     }
-    for (name, slot) in std::mem::take(&mut notes.staged) {
-        cluster.slots.logical.entry(name).or_insert(slot);
+    let names = daemon.map(|it| notes.known.begin_start(it.core.dynamic())).unwrap_or_default();
+    let staged = std::mem::take(&mut notes.staged).into_iter();
+    for (name, slot) in staged.filter(|(name, _)| names.contains(name)) {
+        cluster.slots.logical.entry(name).or_insert(LogicalSlot { is_copy: true, ..slot });
     }
 }
 
@@ -84,18 +87,18 @@ fn record_feedback(world: &mut World, at: usize) {
 
 /// Drops the slot copies that no consumer may continue with, before any consumer connects.
 pub fn after_promotion(host: &mut Host, ctx: &Context) {
-    let Some(daemon) = host.daemon.as_ref().filter(|_| ctx.plan.has_consumer) else { return };
-    let wanted = wanted(daemon.core.dynamic());
-    if let Some(sql) = sql(host, ctx) {
-        drop_unusable_copies(host, &wanted, &sql);
+    if ctx.plan.has_consumer
+        && let Some(sql) = sql(host, ctx)
+    {
+        drop_unusable_copies(host, &sql);
     }
 }
 
-fn drop_unusable_copies(host: &mut Host, wanted: &[(String, Decoding)], sql: &SqlFacts) {
+fn drop_unusable_copies(host: &mut Host, sql: &SqlFacts) {
     let Some(daemon) = &host.daemon else { return };
-    let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
     let known = &mut host.disk.slots.known;
-    let useless = known.validate_on_leader(&names, sql, &daemon.core.cluster().timelines);
+    let useless =
+        known.update_on_leader(daemon.core.dynamic(), sql, &daemon.core.cluster().timelines);
     useless.iter().for_each(|name| known.record_dropped(name));
     if let Some(cluster) = host.postgres.cluster_mut() {
         cluster.slots.logical.retain(|name, _| !useless.contains(name));
@@ -109,11 +112,11 @@ fn lead(
     sql: &SqlFacts,
 ) {
     let host = &mut world.hosts[at];
-    drop_unusable_copies(host, wanted, sql);
+    drop_unusable_copies(host, sql);
     let (end, known) = (host.postgres.flushed(), &host.disk.slots.known);
     let Some(cluster) = host.postgres.cluster_mut() else { return };
     for (name, of) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
-        let slot = LogicalSlot { of: of.clone(), confirmed: end };
+        let slot = LogicalSlot::new(of.clone(), end);
         cluster.slots.logical.insert(name.clone(), slot);
     }
     if (world.ctx.now / CONSUMER_PERIOD_MS) % 3 == 2 {
@@ -144,7 +147,7 @@ fn consume(
     let given_up = dropped_slot(consumer, name, (&*host, epoch)).filter(|_| is_gone);
     consumer.served_by = Some((host.at, epoch));
     let Cluster { wal, slots, .. } = host.postgres.cluster_mut()?;
-    let new_slot = || LogicalSlot { of: of.clone(), confirmed: end };
+    let new_slot = || LogicalSlot::new(of.clone(), end);
     let slot = slots.logical.entry(name.to_owned()).or_insert_with(new_slot);
     if is_gone || consumer.begins == 0 {
         consumer.begin(slot, wal);
@@ -165,29 +168,26 @@ fn drop_unusable(host: &mut Host, sql: &SqlFacts, ctx: &Context) {
     let reports = core.reports(host.local(ctx));
     let successor = Successor::of(core.id(), core.cluster(), sql, |id| reports.get(*id));
     let unusable = unusable(successor, sql, core.dynamic());
+    if successor == Some(Successor::Site) {
+        host.disk.slots.known.forget_undeclared();
+    }
     if let Some(cluster) = host.postgres.cluster_mut() {
         cluster.slots.logical.retain(|name, _| !unusable.contains(name));
     }
 }
 
-fn follow(
-    world: &mut World,
-    at: usize,
-    wanted: &[(String, Decoding)],
-    sql: &SqlFacts,
-) -> Option<String> {
+fn follow(world: &mut World, at: usize, sql: &SqlFacts) -> Option<String> {
     let mut known = world.hosts[at].disk.slots.known.clone();
-    let steps =
-        decide(&world.hosts[at], world.hosts[at].local(&world.ctx), wanted, sql, &mut known)?;
+    let steps = decide(&world.hosts[at], world.hosts[at].local(&world.ctx), sql, &mut known)?;
     let mut waits = Vec::new();
-    for (name, _, step) in steps {
+    for (name, _, step) in &steps {
         let copied = leaders_slot(world, at, name);
         let host = &mut world.hosts[at];
         let copies = &mut host.postgres.cluster_mut()?.slots.logical;
-        match (step, copied) {
+        match (*step, copied) {
             (Step::Copy, Some(slot)) => {
                 host.disk.slots.staged.insert(name.to_owned(), slot);
-                waits.push(name);
+                waits.extend((!known.awaits_operator(name)).then_some(name.as_str()));
             }
             (Step::Copy, None) => {}
             (Step::Drop, _) => {
@@ -204,19 +204,18 @@ fn follow(
 }
 
 /// Updates the recorded state of this replica's slot copies and returns the next steps.
-fn decide<'w>(
+fn decide(
     host: &Host,
     now: Millis,
-    wanted: &'w [(String, Decoding)],
     sql: &SqlFacts,
     known: &mut LogicalSlotTracker,
-) -> Option<Vec<(&'w str, &'w Decoding, Step)>> {
+) -> Option<Vec<(String, String, Step)>> {
     let core = &host.daemon.as_ref()?.core;
     let report = |id: &RaftId| core.reports(now).get(*id);
     let own = (core.id(), host.member.tags.nofailover());
     let replica = Replica::of_leader(own, core.cluster(), sql, report)?;
-    replica.observe(wanted, known);
-    Some(replica.steps(wanted, known))
+    let is_adopted = host.postgres.server.as_ref().is_some_and(|server| server.unmanaged);
+    Some(replica.plan(core.dynamic(), is_adopted, known))
 }
 
 /// Returns the leader's slot if the leader responds and this replica has the WAL up to the slot.

@@ -33,9 +33,16 @@ pub struct LogicalSlot {
     pub of: Decoding,
     /// The number of records that the consumer has confirmed. The slot retains the WAL after them.
     pub confirmed: usize,
+    /// Whether the slot was copied from the primary, or is left from this server's time as one.
+    pub is_copy: bool,
 }
 
 impl LogicalSlot {
+    /// Returns a slot that was created on this server after `confirmed` records.
+    pub fn new(of: Decoding, confirmed: usize) -> LogicalSlot {
+        LogicalSlot { of, confirmed, is_copy: false }
+    }
+
     /// Advances a slot copy to this LSN.
     pub fn advance(&mut self, to: Lsn) {
         self.confirmed = length_at(to);
@@ -55,6 +62,7 @@ impl LogicalSlot {
             plugin: self.of.plugin.clone(),
             confirmed_flush_lsn: at,
             catalog_xmin: self.catalog_xmin(),
+            is_copy: self.is_copy,
             ..sql::Slot::default()
         }
     }

@@ -6,6 +6,7 @@ use serde_json::Value;
 use self::Finding::{Error, Note, Warning};
 use super::api::{Member, Patroni};
 use surus_pure::adoption::{CACHE, differing};
+use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::config::dynamic::default_ttl::{DEFAULT_TTL_S, first_settings};
 use surus_pure::config::value::scalar::{parse_int, python_truth};
 use surus_pure::config::{Config, SynchronousMode, yaml_value};
@@ -83,6 +84,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.extend(scheduled_actions(patroni));
     findings.extend(timings(&patroni.config));
     findings.extend(timeline_check(&patroni.config));
+    findings.extend(undeclared_slots(&patroni.config));
     findings.extend(replication_mode(&patroni.config));
     findings.push(Note(String::from(
         "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
@@ -259,6 +261,16 @@ fn timeline_check(live: &Value) -> Option<Finding> {
     let text = "check_timeline is not set, so it changes from Patroni's default of false to true; a \
                 member that has missed a timeline is then not promoted automatically";
     live["check_timeline"].is_null().then(|| Note(text.into()))
+}
+
+fn undeclared_slots(live: &Value) -> Option<Finding> {
+    let text = "logical slots that neither `slots` nor `ignore_slots` lists are kept and copied \
+                to the replicas, which enables hot_standby_feedback there; a replica restarts once \
+                for a new slot, and gets a slot from before the migration at its next restart";
+    let dynamic = first_settings(Some(live));
+    let is_off = dynamic.postgresql.use_slots == Some(false)
+        || Slot::default().is_ignored(&dynamic.ignored_slots);
+    (!is_off).then(|| Note(text.into()))
 }
 
 /// Announces the defaults of the replication mode that differ from Patroni's.

@@ -109,6 +109,31 @@ fn synchronous_cluster_keeps_its_standby_settings_and_slot_copy() {
 }
 
 #[test]
+fn adoption_restarts_no_replica_for_an_undeclared_slot() {
+    let Some(mut cluster) = Cluster::plan(Spec::steady()) else { return };
+    let parameters = json!({"wal_level": "logical"});
+    let config = json!({"ttl": 30, "loop_wait": 1, "postgresql": {"parameters": parameters}});
+    start_primary(&cluster, 0, "wal_level = logical\n");
+    write(&cluster, 0, CACHE, &config.to_string());
+    for k in [1, 2] {
+        copy_standby(&cluster, k, 0, "wal_level = logical\n");
+        pg_ctl(&cluster, k, &["start"]);
+    }
+    cluster.nodes[0].sql("SELECT pg_create_logical_replication_slot('cdc', 'pgoutput')::text");
+    let pids = |cluster: &Cluster| [0, 1, 2].map(|k| cluster.nodes[k].postmaster());
+    let before = pids(&cluster);
+    (0..3).for_each(|k| cluster.start(k));
+    assert_eq!(cluster.wait_settled(60), 0);
+    let waits = || cluster.ctl(0, &["list"]).1.matches("slot cdc does not exist yet").count();
+    wait_until("both copies to wait for a restart", 30, || waits() == 2);
+    std::thread::sleep(Duration::from_secs(5));
+    assert_eq!(pids(&cluster), before, "no server was restarted");
+    let (code, output) = cluster.ctl(0, &["restart", "e2e", "n2", "--force"]);
+    assert_eq!(code, 0, "{output}");
+    wait_until("the copy", 30, || waits() == 1);
+}
+
+#[test]
 fn adoption_waits_for_missing_configuration_and_carries_over_history() {
     let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
     start_primary(&cluster, 0, "work_mem = 7MB\n");

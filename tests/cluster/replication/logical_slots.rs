@@ -97,6 +97,61 @@ fn logical_consumer_continues_on_next_leader() {
     }
 }
 
+/// The consumer is idle until the first switchover. Only the failover leaves a gap in the WAL.
+#[test]
+fn undeclared_slot_survives_changes_of_primary_until_it_is_dropped() {
+    let dcs = json!({"postgresql": {"parameters": {"wal_level": "logical"}},
+        "ignore_slots": [{"name": "ignored"}]});
+    let file = json!({"bootstrap": {"dcs": dcs}});
+    let spec = Spec { file, ..Spec::default() }.in_default_mode();
+    let Some(mut cluster) = Cluster::start_all(spec) else { return };
+    let run =
+        |cluster: &Cluster, sql: &str| cluster.nodes[cluster.leader()].column(sql).expect(sql);
+    run(&cluster, "CREATE PUBLICATION everything FOR TABLE acked");
+    for name in ["cdc", "ignored", "pg_1_sync_2_3"] {
+        run(&cluster, &format!("SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')"));
+    }
+    let have = |cluster: &Cluster, nodes: Vec<usize>, names: &str| {
+        let query = "SELECT coalesce(string_agg(slot_name, ' '), '') FROM pg_replication_slots \
+                     WHERE slot_type = 'logical' AND slot_name <> 'ignored'";
+        nodes.into_iter().all(|k| cluster.nodes[k].sql(query).as_deref() == Some(names))
+    };
+    let position = |cluster: &Cluster| -> u64 {
+        let bytes =
+            cluster.nodes[cluster.leader()].sql("SELECT (pg_current_wal_lsn() - '0/0')::text");
+        bytes.and_then(|text| text.parse().ok()).expect("a position")
+    };
+    let mut seen = BTreeSet::new();
+    for row in 1..=2_u64 {
+        let leader = cluster.leader();
+        wait_until("the copies to be ready", 90, || {
+            let others = cluster.others(leader);
+            others.iter().all(|k| is_ready(&cluster, *k)) && have(&cluster, others, "cdc")
+        });
+        cluster.wait_settled(60);
+        run(&cluster, &format!("INSERT INTO acked VALUES ({row})"));
+        cluster.wait_rows_on_all_nodes(&(1..=row).collect());
+        let before = position(&cluster);
+        if row == 1 {
+            cluster.switch_over();
+        } else {
+            cluster.nodes[leader].kill();
+            cluster.wait_writable(30);
+            cluster.start(leader);
+        }
+        cluster.wait_settled(60);
+        let gaps: usize = cluster.nodes.iter().map(|it| it.log_count("skipped the WAL")).sum();
+        assert_eq!(gaps, usize::from(row == 2));
+        assert!(row == 1 || position(&cluster) >= before + (16 << 20));
+        consume(&cluster, &mut seen);
+        assert_eq!(seen, (1..=row).collect());
+    }
+    let leader = cluster.leader();
+    wait_until("all copies", 90, || have(&cluster, cluster.others(leader), "cdc"));
+    run(&cluster, "SELECT pg_drop_replication_slot('cdc')");
+    wait_until("the copies to be dropped", 30, || have(&cluster, cluster.numbers(), ""));
+}
+
 /// The cluster has no permanent logical slot. The consumer is idle between the switchovers, so
 /// PostgreSQL could not replace a copy that was dropped.
 #[test]

@@ -153,6 +153,7 @@ fn switchover_losing_logical_slots_requires_force() {
         resynchronize from scratch",
     );
     assert!(refusal.code == 412 && actual, "{refusal:?}");
+    assert!(refusal.text.contains("copy of cdc") && refusal.text.contains("--force"));
     let mut forced = to_pg1.clone();
     forced["force"] = true.into();
     assert!(switch(&node, &forced).is_ok());

@@ -1,5 +1,6 @@
-//! Manages a node's permanent logical slots. They are created on the leader and copied to the
-//! replicas, and a copy is never offered to a consumer that would miss changes.
+//! Manages a node's logical slots. The leader creates the permanent ones, and the replicas copy
+//! them and the undeclared ones. A copy is never offered to a consumer that would miss changes.
+mod gap;
 mod promotion;
 pub(crate) mod synchronization;
 
@@ -14,7 +15,7 @@ use crate::node::source;
 use crate::node::standby::repair;
 use crate::node::task::{Schedule, Scope, Task, during};
 use crate::os::clock;
-use crate::os::procfs::blocking_serialized;
+use crate::os::procfs::{blocking, blocking_serialized};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::replication::logical_slots::SlotSessions;
@@ -22,17 +23,20 @@ use crate::state_files::LOGICAL_SLOTS;
 use promotion::evaluate_slots;
 use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::RaftId;
+use surus_pure::cluster::facts::slot_copies::SlotCopies;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::{LogicalSlotTracker, Step};
 use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::cluster::slots::successor::Successor;
+use surus_pure::cluster::slots::undeclared::{are_copied, is_undeclared};
 use surus_pure::cluster::slots::unusable::unusable;
-use surus_pure::config::Decoding;
 use surus_pure::node::standby::repair::Symptom;
 use surus_pure::operation::Source;
+use surus_pure::postgres::version::Feature;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
+pub use gap::promote_with_gap;
 pub use promotion::{check_slots_after_promotion, drop_unready};
 pub use surus_pure::cluster::slots::logical::wanted;
 
@@ -45,11 +49,14 @@ const DELAYS: Limits = Limits::up_to_a_minute(1_000);
 /// not replace a newer record.
 static STATE_FILE: Mutex<()> = Mutex::const_new(());
 
-/// Returns the number of permanent logical slots whose consumers could resume on this node.
+/// Returns the number of logical slots whose consumers could resume on this node.
 pub fn count_ready(context: &NodeContext) -> usize {
-    let wanted = wanted(&context.dynamic());
-    let known = if wanted.is_empty() { None } else { known(context).ok() };
-    known.map_or(0, |known| known.count_ready(&wanted))
+    known(context).map_or(0, |known| known.count_ready(&wanted(&context.dynamic())))
+}
+
+/// Returns the state of each logical slot for this node's facts.
+pub fn report(context: &NodeContext) -> Option<Box<SlotCopies>> {
+    known(context).ok()?.report()
 }
 
 /// Returns this node's record of the slots.
@@ -95,17 +102,35 @@ async fn store_slot_state(
     Ok(())
 }
 
-/// Marks the slots as not ready when a former leader is about to start as a standby.
+/// Changes the current slot record and stores it.
+async fn update<T>(
+    context: &NodeContext,
+    server: &Server,
+    change: impl FnOnce(&mut LogicalSlotTracker) -> T,
+) -> Result<T, Problem> {
+    let mut known = known(context)?;
+    let result = change(&mut known);
+    store_slot_state(context, server, known).await.map(|()| result)
+}
+
+/// Marks the slots as copies that are not ready before a former leader starts as a standby.
 pub async fn mark_slots_unready(context: &NodeContext, server: &Server) {
-    let followed = async {
-        let mut known = known(context)?;
-        known.follow();
-        store_slot_state(context, server, known).await
-    };
-    if let Err(problem) = followed.await {
+    let recorded = update(context, server, LogicalSlotTracker::follow).await;
+    let own = server.clone();
+    let marked = server.held.changing(move || own.mark_slots_as_copies()).await;
+    if let Err(problem) = recorded.and(marked.and_then(|it| it)) {
         tracing::warn!(
             "could not record that the copies of logical slots are not ready: {problem}"
         );
+    }
+}
+
+/// Like [`mark_slots_unready`], for a former leader that keeps its data during a cutover. An undo
+/// decides itself which undeclared slots are still valid.
+pub async fn park_slots(context: &NodeContext, server: &Server) {
+    mark_slots_unready(context, server).await;
+    if let Err(problem) = update(context, server, LogicalSlotTracker::forget_undeclared).await {
+        tracing::warn!("could not update the record of the logical slots: {problem}");
     }
 }
 
@@ -131,6 +156,7 @@ impl Task for LogicalSlots {
         let first = self.resume_at.take().unwrap_or_default();
         let is_idle = wanted(&context.dynamic()).is_empty()
             && known(context).is_ok_and(|known| known.is_empty())
+            && !has_undeclared_work(context)
             && unusable_slots(context).is_empty()
             && synchronization::superseded(context).is_empty();
         if is_idle {
@@ -218,42 +244,57 @@ async fn with_backoff<T>(
     result
 }
 
-fn unusable_slots(context: &NodeContext) -> Vec<String> {
-    let (view, seen) = (context.view(), context.seen.borrow());
-    let Some(sql) = &seen.server.sql else { return Vec::new() };
+/// Returns true if this node or its leader has an undeclared slot, or if this replica has yet to
+/// record which slots preceded it.
+fn has_undeclared_work(context: &NodeContext) -> bool {
+    let (view, dynamic) = (context.view(), context.dynamic());
+    let lacks_survey = known(context).is_ok_and(|known| known.lacks_survey());
+    let seen = context.seen.borrow();
+    let Some(own) = seen.server.sql.as_ref().filter(|_| are_copied(&dynamic)) else { return false };
+    let leader = view.cluster.lease.as_ref().and_then(|lease| view.facts.get(&lease.holder));
+    let servers = leader.and_then(|heard| heard.facts.sql.as_ref()).into_iter().chain([own]);
+    own.in_recovery && lacks_survey
+        || servers.flat_map(|sql| &sql.slots).any(|slot| is_undeclared(slot, &dynamic))
+}
+
+fn successor(context: &NodeContext, sql: &SqlFacts) -> Option<Successor> {
+    let view = context.view();
     let reports = context.reports(&view);
-    let successor = Successor::of(context.id, &view.cluster, sql, |id| reports.get(*id));
-    unusable(successor, sql, &context.dynamic())
+    Successor::of(context.id, &view.cluster, sql, |id| reports.get(*id))
+}
+
+fn unusable_slots(context: &NodeContext) -> Vec<String> {
+    let seen = context.seen.borrow();
+    let Some(sql) = &seen.server.sql else { return Vec::new() };
+    unusable(successor(context, sql), sql, &context.dynamic())
 }
 
 /// Creates, copies and drops slots, and returns the advances that are due.
 async fn reconcile_slots(context: &Rc<NodeContext>) -> Result<Vec<Advance>, Problem> {
     monitor::poll(context, 0).await;
     let Some(sql) = context.seen.borrow().server.sql.clone() else { return Ok(Vec::new()) };
-    let (server, wanted) = (context.server()?, wanted(&context.dynamic()));
+    let server = context.server()?;
     for name in unusable_slots(context).iter().filter(|_| !context.view().cluster.is_paused()) {
         tracing::warn!(
             name,
-            "dropping a logical slot that no consumer can use on a standby; list a slot in \
-             `slots` to keep it across a failover, or in `ignore_slots` to leave it unmanaged"
+            "dropping a logical slot that no consumer can use on this standby; list a slot in \
+             `ignore_slots` to leave it unmanaged"
         );
         server.drop_slot_on_standby(name).await?;
     }
     synchronization::drop_superseded(context, &server).await?;
     if sql.in_recovery {
-        return follow(context, &server, &wanted, &sql).await;
+        if successor(context, &sql) == Some(Successor::Site) {
+            update(context, &server, LogicalSlotTracker::forget_undeclared).await?;
+        }
+        return follow(context, &server, &sql).await;
     }
-    during(context, Scope::Primary, lead(context, &server, &wanted, &sql)).await.transpose()?;
+    during(context, Scope::Primary, lead(context, &server, &sql)).await.transpose()?;
     Ok(Vec::new())
 }
 
-async fn lead(
-    context: &Rc<NodeContext>,
-    server: &Server,
-    wanted: &[(String, Decoding)],
-    sql: &SqlFacts,
-) -> Result<(), Problem> {
-    let known = evaluate_slots(context, server, wanted, sql).await?;
+async fn lead(context: &Rc<NodeContext>, server: &Server, sql: &SqlFacts) -> Result<(), Problem> {
+    let (known, wanted) = (evaluate_slots(context, server, sql).await?, wanted(&context.dynamic()));
     // A slot that cannot be created must not block the remaining slots.
     let mut refused = Vec::new();
     for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
@@ -281,9 +322,10 @@ async fn lead(
 async fn follow(
     context: &Rc<NodeContext>,
     server: &Server,
-    wanted: &[(String, Decoding)],
     sql: &SqlFacts,
 ) -> Result<Vec<Advance>, Problem> {
+    let is_adopted = known(context)?.lacks_survey() && is_adopted(server).await?;
+    let sql = &with_copies(server, sql).await?;
     let view = context.view();
     let report_of = |id: &RaftId| context.reports(&view).get(*id);
     let own = (context.id, context.never_leads());
@@ -292,26 +334,27 @@ async fn follow(
     };
     let before = known(context)?;
     let mut now = before.clone();
-    replica.observe(wanted, &mut now);
+    let steps = replica.plan(&context.dynamic(), is_adopted, &mut now);
     let is_new = |name: &str| now.is_ready(name) && !before.is_ready(name);
-    for (name, _) in wanted.iter().filter(|(name, _)| is_new(name)) {
+    for name in sql.slots.iter().map(|slot| slot.name.as_str()).filter(|name| is_new(name)) {
         tracing::info!(
             name,
             "the copy of this logical slot is ready; its consumer could resume on this node"
         );
     }
-    let steps = replica.steps(wanted, &now);
-    store_slot_state(context, server, now).await?;
+    store_slot_state(context, server, now.clone()).await?;
     let (mut staged, mut advances) = (Vec::new(), Vec::new());
-    for (name, decoding, step) in steps {
+    for (name, database, step) in &steps {
         match step {
             Step::Copy => {
-                if with_backoff(context, "copy", name, stage(context, server, name)).await? {
-                    staged.push(name);
+                let is_staged =
+                    with_backoff(context, "copy", name, stage(context, server, name)).await?;
+                if is_staged && !now.awaits_operator(name) {
+                    staged.push(name.as_str());
                 }
             }
             Step::Drop => drop_copy(context, server, name).await?,
-            Step::Advance(to) => advances.push((name.to_owned(), decoding.database.clone(), to)),
+            Step::Advance(to) => advances.push((name.clone(), database.clone(), *to)),
         }
     }
     let has_clients = !staged.is_empty() && server.is_busy().await?;
@@ -322,6 +365,18 @@ async fn follow(
     Ok(advances)
 }
 
+/// Returns `sql` with the copies among its slots identified.
+async fn with_copies(server: &Server, sql: &SqlFacts) -> Result<SqlFacts, Problem> {
+    Ok(SqlFacts { slots: server.find_copies(sql.slots.clone()).await?, ..sql.clone() })
+}
+
+/// Returns true if another program has started the running server.
+async fn is_adopted(server: &Server) -> Result<bool, Problem> {
+    let Some(postmaster) = server.postmaster_handle().await? else { return Ok(false) };
+    let server = server.clone();
+    Ok(!blocking(move || server.data().was_started_by_surus(postmaster.pid)).await??)
+}
+
 fn is_unusable_error(problem: &Problem) -> bool {
     problem.sqlstate().is_some_and(|code| UNUSABLE_SQLSTATES.contains(&code))
 }
@@ -329,13 +384,12 @@ fn is_unusable_error(problem: &Problem) -> bool {
 /// Drops this replica's copy of a slot. The slot is marked as not ready immediately, not at the
 /// next check, so that a replica with a ready copy is preferred until a new copy exists.
 async fn drop_copy(context: &NodeContext, server: &Server, name: &str) -> Result<(), Problem> {
-    let mut known = known(context)?;
-    known.drop_copy(name);
-    store_slot_state(context, server, known.clone()).await?;
+    update(context, server, |known| known.drop_copy(name)).await?;
     if server.drop_slot_on_standby(name).await? {
-        known.record_dropped(name);
+        tracing::info!(name, "dropped the copy of a logical slot");
+        update(context, server, |known| known.record_dropped(name)).await?;
     }
-    store_slot_state(context, server, known).await
+    Ok(())
 }
 
 /// Fetches the slot's state from the leader and stages it for the next start. Returns false while
@@ -355,14 +409,22 @@ pub async fn install(context: &NodeContext, server: &Server, files: &ConfFiles) 
         let found = files.arguments.iter().find_map(|all| all.strip_prefix(&format!("--{name}=")));
         found.map(str::to_owned)
     };
-    let decodes = setting("wal_level").as_deref() == Some("logical");
+    let is_logical = setting("wal_level").as_deref() == Some("logical");
     let max_slots =
         setting("max_replication_slots").and_then(|text| text.parse().ok()).unwrap_or(0);
-    let names = wanted(&context.dynamic()).into_iter().map(|(name, _)| name);
-    let names: Vec<String> = names.filter(|_| decodes).collect();
-    let own = server.clone();
+    let usable = async {
+        let names = update(context, server, |known| known.begin_start(&context.dynamic())).await?;
+        let names = server.usable_staged(names).await?;
+        let may_start = names.is_empty()
+            || is_logical
+            || server.version().await?.has(Feature::SLOTS_AT_REPLICA_LEVEL);
+        Ok::<_, Problem>(if may_start { names } else { Vec::new() })
+    };
+    let (usable, own) = (Box::pin(usable).await, server.clone());
+    // The other staged files are discarded, also after a failure.
+    let names = usable.clone().unwrap_or_default();
     let work = server.held.changing(move || own.install_slots(&names, max_slots)).await;
-    match work.and_then(|installed| installed) {
+    match usable.and(work.and_then(|installed| installed)) {
         Ok(names) if names.is_empty() => {}
         Ok(names) => tracing::info!("copied logical slots from the leader: {}", names.join(", ")),
         Err(problem) => {

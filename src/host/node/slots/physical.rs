@@ -206,7 +206,7 @@ fn to_drop(context: &NodeContext, slots: &Slots, sql: &SqlFacts) -> Vec<String> 
         &mut seen.upkeep.orphans,
         sql,
         &dynamic,
-        &|name| managed.is_managed(name),
+        &|name| managed.expires(name),
         keeps_unused,
         now,
     );

@@ -34,7 +34,7 @@ pub(super) async fn park(context: &NodeContext, part: Part) -> Result<Report, Pr
         {
             tracing::warn!("could not archive the WAL of the former primary: {problem}");
         }
-        logical::mark_slots_unready(context, &server).await;
+        logical::park_slots(context, &server).await;
         let writer = server.clone();
         server
             .held

@@ -19,6 +19,7 @@ use crate::postgres::client::session::{Session, literal};
 use crate::postgres::client::urgent;
 use crate::postgres::{Connection, DataDir, Server, TOOL_TIMEOUT, Wal};
 use crate::state_files::STAGED_SLOT_PREFIX;
+use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::slots::synchronization::Synchronization;
 use surus_pure::config::Decoding;
 use surus_pure::postgres::delta::control_file;
@@ -34,6 +35,10 @@ const SNAPSHOT_SEPARATOR: char = ':';
 /// Maximum size of a file that is read from the primary. A snapshot has four bytes per transaction.
 const FILE_BYTES_MAX: u32 = 16 << 20;
 const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The empty file in a slot's directory that distinguishes a copy from a slot that a consumer has
+/// created on the standby. PostgreSQL ignores it, and removes it with the slot.
+const COPY_MARKER: &str = "surus_copy";
 
 const INSUFFICIENT_PRIVILEGE: &str = "42501";
 
@@ -169,6 +174,61 @@ impl Server {
         .await?
     }
 
+    /// Returns those of `names` that are staged and whose WAL is still available. A copy of an idle
+    /// slot is never advanced, so nothing else would show that its WAL is missing.
+    pub(crate) async fn usable_staged(&self, names: Vec<String>) -> Result<Vec<String>, Problem> {
+        let server = self.clone();
+        let read = move || {
+            let read =
+                |name: String| Ok((server.files().read(&server.data().staged(&name))?, name));
+            names.into_iter().map(read).collect::<Result<Vec<_>, Problem>>()
+        };
+        let mut staged = Vec::new();
+        for (text, name) in blocking(read).await?? {
+            let Some(text) = text else { continue };
+            let state = decode_base64(text.split(SNAPSHOT_SEPARATOR).next().unwrap_or_default())?;
+            staged.push((name, slot_state::parse(&state)?.restart_lsn));
+        }
+        if staged.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (server, segment_bytes) = (self.clone(), self.control().await?.wal_segment_bytes);
+        blocking(move || {
+            let mut usable = Vec::new();
+            for (name, restart_lsn) in staged {
+                usable.extend(server.wal().has_wal(restart_lsn, segment_bytes)?.then_some(name));
+            }
+            Ok(usable)
+        })
+        .await?
+    }
+
+    /// Fills in [`Slot::is_copy`].
+    pub(crate) async fn find_copies(&self, mut slots: Vec<Slot>) -> Result<Vec<Slot>, Problem> {
+        if slots.iter().all(|slot| slot.physical) {
+            return Ok(slots);
+        }
+        let server = self.clone();
+        blocking(move || {
+            for slot in slots.iter_mut().filter(|slot| !slot.physical) {
+                let dir = server.data_dir.join("pg_replslot").join(&slot.name);
+                slot.is_copy = server.files().exists(&dir.join(COPY_MARKER))?;
+            }
+            Ok(slots)
+        })
+        .await?
+    }
+
+    /// Marks the logical slots of a stopped primary as copies. This call blocks.
+    pub(crate) fn mark_slots_as_copies(&self) -> Result<(), Problem> {
+        for slot in self.logical_slot_dirs()? {
+            if !self.files().exists(&slot.join(COPY_MARKER))? {
+                self.files().write(&slot.join(COPY_MARKER), "")?;
+            }
+        }
+        Ok(())
+    }
+
     /// Installs the staged slots that are in `wanted`, up to a total of `most` slots, and discards
     /// the other staged files. Returns the names of the installed slots. PostgreSQL must be
     /// stopped, and must then be started as a standby with `wal_level = logical`. This call blocks.
@@ -207,13 +267,18 @@ impl Server {
     /// # Errors
     /// Returns an error if the directory cannot be read.
     pub fn has_logical_slots(&self) -> Result<bool, Problem> {
+        Ok(!self.logical_slot_dirs()?.is_empty())
+    }
+
+    fn logical_slot_dirs(&self) -> Result<Vec<PathBuf>, Problem> {
+        let mut found = Vec::new();
         for slot in self.files().entries(&self.data_dir.join("pg_replslot"))? {
             let bytes = self.files().read_bytes(&slot.join("state"))?.unwrap_or_default();
             if slot_state::parse(&bytes).is_ok_and(|SlotState { logical, .. }| logical) {
-                return Ok(true);
+                found.push(slot);
             }
         }
-        Ok(false)
+        Ok(found)
     }
 
     /// Returns true if a client is running a statement or has an open transaction.
@@ -266,6 +331,7 @@ impl DataDir<'_> {
             .below(&dir, make)
             .context(format_args!("could not create {}", temporary.display()))?;
         files.write_bytes(&temporary.join("state"), bytes)?;
+        files.write(&temporary.join(COPY_MARKER), "")?;
         files.sync_dir(&temporary)?;
         let rename = || fs::rename(&temporary, &destination);
         files

@@ -8,4 +8,5 @@ pub(crate) mod scram;
 pub(crate) mod shared_monitor;
 pub mod status;
 pub mod sync_standby;
+mod wal_gap;
 mod wal_use;

@@ -202,6 +202,8 @@ pub struct MemberDetails {
     #[serde(skip_serializing_if = "is_default")]
     pub logical_slots_not_ready: usize,
     #[serde(skip_serializing_if = "is_default")]
+    pub slots_without_copy: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
     pub slots_need_restart: Option<Vec<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub recovery: Option<String>,

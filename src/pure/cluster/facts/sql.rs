@@ -268,6 +268,13 @@ pub struct Slot {
     /// True if a logical slot sends a prepared transaction before its commit (PostgreSQL 14+).
     #[serde(default, skip_serializing_if = "is_default")]
     pub two_phase: bool,
+    /// True if the slot ends with the session that created it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub temporary: bool,
+    /// True if the slot's directory shows that a primary has created the slot. Only the maintenance
+    /// of logical slots fills it in. Not sent to other nodes.
+    #[serde(skip)]
+    pub is_copy: bool,
 }
 
 impl Slot {

@@ -89,6 +89,7 @@ fn way_of_leader(survey: &Survey, restart: &RollingRestart) -> Way {
             && !it.tags.nostream()
             && !survey.is_held_by_delay(id)
             && !survey.has_failing_build(id)
+            && survey.slots_lost_on(id).is_empty()
     };
     let would_lose_rows = leader.is_some_and(|facts| facts.has_unlogged_rows());
     match restart.options.in_place || would_lose_rows || !survey.replicas().any(may_lead) {

@@ -209,7 +209,13 @@ fn leader_change(
     let found = successor(survey, Some(leader), is_preferred)
         .or_else(|| successor(survey, None, is_preferred))
         .or_else(|| successor(survey, Some(leader), |_| way == Way::Switchover));
+    let lost = survey.slots_lost_on(planned).join(", ");
     let (id, request) = found.ok_or_else(|| match way {
+        Way::SwitchBack if !lost.is_empty() => format!(
+            "{} has no usable copy of the logical slot(s) {lost}; see `surus doctor`, or cancel \
+             the restart to keep {leader} as the leader",
+            survey.name(planned)
+        ),
         Way::SwitchBack => format!("{} cannot take over from {leader}", survey.name(planned)),
         _ => format!("no replica can take over from {leader}; see `surus ctl why`"),
     })?;
@@ -243,6 +249,7 @@ fn successor(
         let is_able = |facts: &Facts| !facts.nofailover() && !facts.tags.nostream();
         candidate.id != survey.leader
             && !survey.is_held_by_delay(candidate.id)
+            && survey.slots_lost_on(candidate.id).is_empty()
             && candidate.fresh.is_some_and(|facts| is_able(facts) && is_wanted(facts))
             && furthest(&election, &all, std::iter::once(*candidate)).is_some()
     };

@@ -6,6 +6,7 @@ use crate::cluster::RaftId;
 use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{BuildProgress, Facts, Phase};
 use crate::cluster::slots::cascade::upstream_chain;
+use crate::cluster::slots::logical::lost_on;
 use crate::cluster::state::{ClusterState, Member};
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
@@ -56,6 +57,13 @@ impl<'a> Survey<'a> {
     pub(crate) fn lost_server(&self, id: RaftId) -> Option<&'a str> {
         let runs = |id: &RaftId| self.facts.get(id).is_some_and(|it| it.state == PgState::Running);
         self.awaited(id).find(|other| !runs(other)).map(|lost| self.name(lost))
+    }
+
+    /// Returns the leader's logical slots that a switchover to `id` would lose.
+    pub(super) fn slots_lost_on(&self, id: RaftId) -> Vec<String> {
+        let primary = self.facts.get(&self.leader).and_then(|facts| facts.sql.as_ref());
+        let both = self.facts.get(&id).zip(primary);
+        both.map(|(member, primary)| lost_on(member, primary, self.dynamic)).unwrap_or_default()
     }
 
     pub(crate) fn name(&self, id: RaftId) -> &'a str {

@@ -232,6 +232,19 @@ fn leader_with_unlogged_rows_restarts_in_place() {
     }
 }
 
+#[test]
+fn leader_hands_over_only_to_a_replica_with_its_logical_slots() {
+    use crate::cluster::facts::sql::Slot;
+    let slots = json!({"cdc": {"type": "logical", "database": "db", "plugin": "pgoutput"}});
+    for (ready, expected) in [(0, "n2 n3 n1"), (1, "n2 n3 n1>n2")] {
+        let mut cluster = Cluster::new(3, json!({"slots": slots}));
+        let primary = cluster.node(1).sql.as_mut().expect("n1 runs");
+        primary.slots = vec![Slot { name: "cdc".into(), ..Slot::default() }];
+        cluster.node(2).logical_slots_ready = ready;
+        assert_eq!(cluster.play(Options::default()), expected);
+    }
+}
+
 /// Spec: ROL-4.
 #[test]
 fn lowered_limit_restarts_leader_in_place_before_replicas() {

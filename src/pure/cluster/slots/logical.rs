@@ -1,14 +1,17 @@
-//! Maintains permanent logical slots, which survive a leader change.
+//! Maintains the logical slots that survive a leader change: the permanent and the undeclared ones.
 //!
 //! A logical decoding consumer can resume on the new leader only if the slot exists there, together
 //! with the WAL and catalog rows that it needs. Up to PostgreSQL 16, a replica copies the slot's
 //! file from the leader and advances the copy along with the leader's slot. Since version 17,
 //! PostgreSQL does this itself for slots with the `failover` property, on replicas that stream
 //! directly from the leader.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::undeclared::needs_copies;
+use crate::cluster::facts::Facts;
+use crate::cluster::facts::slot_copies::{CopyState, SlotCopies};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::failover::timelines::Timelines;
 use crate::config::{Decoding, Dynamic};
@@ -19,7 +22,7 @@ use crate::postgres::wal::lsn::Lsn;
 pub enum Step {
     /// Copy the slot from the leader, which requires a restart.
     Copy,
-    /// Drop the copy because it is unusable. The slot is then copied again.
+    /// Drop the copy because it is unusable or obsolete. A slot that is needed is copied again.
     Drop,
     /// Advance the copy to this LSN.
     Advance(Lsn),
@@ -30,6 +33,35 @@ pub enum Step {
 pub fn wanted(dynamic: &Dynamic) -> Vec<(String, Decoding)> {
     let slots = dynamic.permanent_slots.iter().filter(|_| dynamic.standby_cluster.is_none());
     slots.filter_map(|slot| Some((slot.name.clone(), slot.logical.clone()?))).collect()
+}
+
+/// Returns the slots that need copies: the permanent ones, and the primary's undeclared ones.
+pub fn followed(dynamic: &Dynamic, primary: &[Slot]) -> Vec<(String, Decoding)> {
+    let undeclared = primary.iter().filter(|slot| needs_copies(slot, dynamic)).map(|slot| {
+        let (database, plugin) = (slot.database.clone(), slot.plugin.clone());
+        (slot.name.clone(), Decoding { database, plugin })
+    });
+    wanted(dynamic).into_iter().chain(undeclared).collect()
+}
+
+/// Returns the names of the `slots` whose consumers could not resume on this member. A member on
+/// Surus 0.10.0 reports only a number, which is attributed to the copies that it has.
+pub(crate) fn unready(member: &Facts, slots: &[(String, Decoding)]) -> Vec<String> {
+    let mut names: Vec<String> = slots.iter().map(|(name, _)| name.clone()).collect();
+    if member.slot_copies.is_some() {
+        names.retain(|name| member.slot_copy(name) != Some(CopyState::Ready));
+        return names;
+    }
+    let own = member.sql.as_ref().map_or(&[][..], |sql| &sql.slots);
+    names.sort_by_key(|name| own.iter().all(|slot| slot.name != *name));
+    names.split_off(member.logical_slots_ready.min(names.len()))
+}
+
+/// Returns the names of the primary's slots that a promotion of `member` would lose.
+pub(crate) fn lost_on(member: &Facts, primary: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
+    let mut slots = followed(dynamic, &primary.slots);
+    slots.retain(|(name, _)| primary.slots.iter().any(|it| it.name == *name && !it.physical));
+    unready(member, &slots)
 }
 
 /// Returns a replica's next action for one slot. A slot cannot be advanced beyond `replayed`.
@@ -50,7 +82,7 @@ pub fn step(own: Option<&Slot>, leaders: Option<&Slot>, replayed: Lsn) -> Option
     (to > own.confirmed_flush_lsn).then_some(Step::Advance(to))
 }
 
-/// A node's record of the permanent logical slots, which persists across daemon restarts.
+/// A node's record of the logical slots that need copies, which persists across daemon restarts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogicalSlotTracker {
     slots: BTreeMap<String, State>,
@@ -60,6 +92,31 @@ pub struct LogicalSlotTracker {
     /// The timeline on which this node last led, or 0 if its slots have changed since then.
     #[serde(default)]
     led_on: u32,
+    /// The entries of `slots` that the configuration does not list.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    undeclared: BTreeMap<String, Origin>,
+    /// The positions that consumers had confirmed beyond this replica's WAL at the last report.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    ahead: BTreeMap<String, Lsn>,
+    /// The slots for which this replica does not restart, because they preceded its adoption.
+    /// `None` until the replica has seen the primary's slots.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inherited: Option<BTreeSet<String>>,
+}
+
+/// What a slot is that the configuration does not list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Origin {
+    /// Its consumer has created it on a primary.
+    Consumer,
+    /// It was removed from `slots`, and expires on the primary when it is unused.
+    Withdrawn,
+    /// The primary has lost it at its promotion, but the consumer could still read the local copy.
+    /// That copy expires when it is unused.
+    Stranded,
+    /// The local slot is no copy, but serves a consumer of this standby.
+    Local,
 }
 
 /// The state of one slot on this node.
@@ -86,9 +143,11 @@ impl LogicalSlotTracker {
         for name in wanted {
             let named = |slot: &&Slot| slot.name == **name && !slot.physical;
             let Some(theirs) = leaders.iter().find(named) else { continue };
+            let is_copy = self.origin(name) != Some(Origin::Local);
             let state = self.slots.entry((*name).to_owned()).or_default();
             (state.lost, state.dropped) = (false, false);
-            let Some(own) = own.iter().find(named).filter(|own| kept != 0 || own.synced) else {
+            let copy = own.iter().find(named).filter(|_| is_copy);
+            let Some(own) = copy.filter(|own| kept != 0 || own.synced) else {
                 *state = State::default();
                 continue;
             };
@@ -114,6 +173,98 @@ impl LogicalSlotTracker {
         self.forget(wanted, own);
     }
 
+    /// Records which of the `found` slots the configuration does not list. A slot that the operator
+    /// declares after its loss is created again.
+    pub(super) fn classify<'a>(&mut self, dynamic: &Dynamic, found: impl Iterator<Item = &'a str>) {
+        let declared = wanted(dynamic);
+        for (name, _) in &declared {
+            let is_gone = self.is_lost(name) && !self.is_managed(name);
+            if self.undeclared.remove(name).is_some() && is_gone {
+                self.slots.remove(name);
+            }
+        }
+        for name in found.filter(|name| declared.iter().all(|(other, _)| other != name)) {
+            let origin = if self.is_managed(name) { Origin::Withdrawn } else { Origin::Consumer };
+            self.undeclared.entry(name.to_owned()).or_insert(origin);
+            self.slots.entry(name.to_owned()).or_default();
+        }
+    }
+
+    /// Returns what an undeclared slot is, or `None` for a permanent or unknown slot.
+    pub(super) fn origin(&self, name: &str) -> Option<Origin> {
+        self.undeclared.get(name).copied()
+    }
+
+    /// Changes what an undeclared slot is.
+    pub(super) fn set_origin(&mut self, name: &str, origin: Origin) {
+        self.undeclared.entry(name.to_owned()).and_modify(|known| *known = origin);
+    }
+
+    /// Records which undeclared slots have no copy among a replica's slots. After a promotion, a
+    /// slot of such a name belongs to its consumer.
+    pub(super) fn record_missing_copies(&mut self, own: &[Slot]) {
+        for (name, state) in &mut self.slots {
+            if let Some(origin) = self.undeclared.get(name) {
+                state.dropped = *origin == Origin::Local || own.iter().all(|it| it.name != *name);
+            }
+        }
+    }
+
+    /// Records the consumers that have confirmed WAL of `primary` that this replica lacks. Some
+    /// consumers confirm a position beyond the end of the WAL.
+    pub fn record_positions(&mut self, primary: &SqlFacts, own: &SqlFacts) {
+        let is_replica = self.follows && self.led_on == 0;
+        for slot in primary.slots.iter().filter(|it| self.slots.contains_key(&it.name)) {
+            let at = slot.confirmed_flush_lsn.min(primary.flush_lsn);
+            match is_replica && at > own.position() {
+                true => self.ahead.insert(slot.name.clone(), at),
+                false => self.ahead.remove(&slot.name),
+            };
+        }
+    }
+
+    /// Returns true if a consumer was ahead of this replica at the last report.
+    pub fn has_consumer_ahead(&self) -> bool {
+        !self.ahead.is_empty()
+    }
+
+    /// Returns true if the slot's consumer has received WAL that the timeline of `primary` lacks.
+    pub(super) fn is_ahead_of(&self, name: &str, primary: &SqlFacts) -> bool {
+        self.ahead.get(name).zip(primary.left).is_some_and(|(at, left)| *at > left.at)
+    }
+
+    /// Returns true until [`Self::inherit`] has run on this replica.
+    pub fn lacks_survey(&self) -> bool {
+        self.inherited.is_none()
+    }
+
+    /// Records the slots that the primary has when this replica first sees it. An adoption restarts
+    /// no replica, so the copies on an adopted one wait for its next start.
+    pub(super) fn inherit(&mut self, wanted: &[&str], is_adopted: bool) {
+        let first = || wanted.iter().filter(|_| is_adopted).map(|it| (*it).to_owned()).collect();
+        self.inherited.get_or_insert_with(first).retain(|name| wanted.contains(&name.as_str()));
+    }
+
+    /// Returns true if this replica must not restart automatically for the slot.
+    pub fn awaits_operator(&self, name: &str) -> bool {
+        self.inherited.as_ref().is_some_and(|names| names.contains(name))
+    }
+
+    /// Records a start as a standby, and returns the slots whose staged copies it may install.
+    pub fn begin_start(&mut self, dynamic: &Dynamic) -> Vec<String> {
+        self.inherited.iter_mut().for_each(BTreeSet::clear);
+        let declared = wanted(dynamic).into_iter().map(|(name, _)| name);
+        declared.chain(self.undeclared.keys().cloned()).collect()
+    }
+
+    /// Forgets the undeclared slots, because another rule decides on them.
+    pub fn forget_undeclared(&mut self) {
+        for name in std::mem::take(&mut self.undeclared).into_keys() {
+            self.slots.remove(&name);
+            self.ahead.remove(&name);
+        }
+    }
+
     /// Records that this former leader now follows another member. Its slots remain at their old
     /// positions, while the new leader may remove rows that they need. They become ready again once
     /// they have caught up.
@@ -130,20 +281,65 @@ impl LogicalSlotTracker {
         }
     }
 
+    /// Updates the state from a leader's slots, and returns the names of the slots to drop.
+    pub fn update_on_leader(
+        &mut self,
+        dynamic: &Dynamic,
+        sql: &SqlFacts,
+        begun: &Timelines,
+    ) -> Vec<String> {
+        // A copy may have been installed or synchronized since the last round.
+        for slot in sql.slots.iter().filter(|slot| self.follows && (slot.is_copy || slot.synced)) {
+            let is_tracked = self.origin(&slot.name).is_some_and(|it| it != Origin::Local);
+            if let Some(state) = self.slots.get_mut(&slot.name).filter(|it| is_tracked && !it.lost)
+            {
+                state.dropped = false;
+                state.ready |= slot.synced && self.led_on == 0;
+            }
+        }
+        let wanted = followed(dynamic, &sql.slots);
+        let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+        // A slot that this node has never tracked was not dropped before the promotion.
+        let new: Vec<&str> =
+            names.iter().copied().filter(|name| !self.slots.contains_key(*name)).collect();
+        self.classify(dynamic, names.iter().copied());
+        new.iter().for_each(|name| self.keep(name));
+        let others = self.undeclared.values_mut().filter(|it| **it != Origin::Withdrawn);
+        others.for_each(|origin| *origin = Origin::Consumer);
+        let to_drop = self.validate_on_leader(&names, sql, begun);
+        // A slot that needs no copies any more is left to the operator.
+        let undeclared = &self.undeclared;
+        self.slots.retain(|name, state| {
+            state.lost
+                || names.contains(&name.as_str())
+                || undeclared.get(name) != Some(&Origin::Consumer)
+        });
+        self.forget(&names, &sql.slots);
+        (self.ahead, self.inherited) = (BTreeMap::new(), None);
+        to_drop
+    }
+
     /// Validates a leader's slots and returns the names of the slots to drop. A node whose timeline
     /// branches directly off the timeline on which it last led has replayed no other leader's WAL,
     /// so its slots remain valid. This does not apply if it has followed another leader since, or
     /// if `begun` shows that another leader started a timeline while this node was down. A consumer
     /// that read from that leader would skip the same amount of WAL here.
-    pub fn validate_on_leader(
+    ///
+    /// A copy is also invalid if its consumer is known to have received WAL that is now lost.
+    pub(super) fn validate_on_leader(
         &mut self,
         wanted: &[&str],
         sql: &SqlFacts,
         begun: &Timelines,
     ) -> Vec<String> {
-        let has_left = sql.left.is_some_and(|left| left.timeline == self.led_on);
-        if self.follows && has_left && !begun.began_between(self.led_on, sql.timeline) {
+        let has_left = sql.left.is_none_or(|left| left.timeline == self.led_on);
+        let continues = self.led_on != 0 && (has_left || sql.timeline == self.led_on);
+        if self.follows && continues && !begun.began_between(self.led_on, sql.timeline) {
             self.slots.values_mut().filter(|s| !s.lost).for_each(|state| state.ready = true);
+        }
+        let overtaken = self.ahead.keys().filter(|name| self.is_ahead_of(name, sql));
+        for name in overtaken.cloned().collect::<Vec<_>>() {
+            self.slots.entry(name).and_modify(|state| state.ready = false);
         }
         let to_drop = self.lead(wanted, &sql.slots);
         self.led_on = if self.slots.is_empty() { 0 } else { sql.timeline };
@@ -158,7 +354,8 @@ impl LogicalSlotTracker {
         let was_following = std::mem::replace(&mut self.follows, false);
         for (name, state) in &mut self.slots {
             if was_following && !state.lost && !(state.ready && is_present(name)) {
-                *state = State { lost: true, ..State::default() };
+                let dropped = state.dropped && self.undeclared.contains_key(name);
+                *state = State { lost: true, dropped, ..State::default() };
             }
             state.dropped |= state.lost && !is_present(name);
         }
@@ -169,7 +366,8 @@ impl LogicalSlotTracker {
             }
         }
         self.forget(wanted, own);
-        let is_due = |(name, state): &(&String, &State)| state.lost && is_present(name);
+        let is_due =
+            |(name, state): &(&String, &State)| state.lost && !state.dropped && is_present(name);
         self.slots.iter().filter(is_due).map(|(name, _)| name.clone()).collect()
     }
 
@@ -195,9 +393,17 @@ impl LogicalSlotTracker {
         }
     }
 
+    /// A leader remembers the undeclared slots that it has lost, so that the replicas can tell them
+    /// from slots that were dropped.
     fn forget(&mut self, wanted: &[&str], own: &[Slot]) {
         let exists = |name: &str| own.iter().any(|slot| slot.name == name);
-        self.slots.retain(|name, _| wanted.contains(&name.as_str()) || exists(name));
+        self.slots.retain(|name, state| {
+            let is_undeclared = self.undeclared.get(name) == Some(&Origin::Consumer);
+            let is_missed = state.lost && is_undeclared && !self.follows;
+            wanted.contains(&name.as_str()) || exists(name) || is_missed
+        });
+        self.undeclared.retain(|name, _| self.slots.contains_key(name));
+        self.ahead.retain(|name, _| self.slots.contains_key(name));
     }
 
     /// Returns true if the leader must create this slot. Only the operator recreates a lost slot.
@@ -211,6 +417,11 @@ impl LogicalSlotTracker {
         self.slots.get(name).is_some_and(|state| state.lost)
     }
 
+    /// Returns the names of the slots for which [`Self::is_lost`] holds.
+    pub fn lost(&self) -> impl Iterator<Item = &str> {
+        self.slots.keys().map(String::as_str).filter(|name| self.is_lost(name))
+    }
+
     /// Returns true if a consumer can resume from the local copy.
     pub fn is_ready(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|state| state.ready)
@@ -221,20 +432,46 @@ impl LogicalSlotTracker {
         self.slots.is_empty()
     }
 
-    /// Returns the number of `wanted` slots from which a consumer could resume here.
+    /// Returns the number of slots from which a consumer could resume here, among the permanent
+    /// slots in `wanted` and the primary's undeclared slots.
     pub fn count_ready(&self, wanted: &[(String, Decoding)]) -> usize {
-        wanted.iter().filter(|(name, _)| self.is_ready(name)).count()
+        let undeclared = self.undeclared.iter().filter(|(_, origin)| **origin != Origin::Stranded);
+        let names = wanted.iter().map(|(name, _)| name).chain(undeclared.map(|(name, _)| name));
+        names.filter(|name| self.is_ready(name)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Returns true if the slot is or recently was configured in `slots` and has not been dropped
-    /// here. A slot that appears after the drop was created by the operator or by its consumer.
+    /// Returns the state of each slot for this node's facts, or `None` if no slot is recorded.
+    pub fn report(&self) -> Option<Box<SlotCopies>> {
+        let state = |name: &str| match () {
+            () if self.is_ready(name) => CopyState::Ready,
+            () if self.origin(name) == Some(Origin::Local) => CopyState::NameIsTaken,
+            () if self.awaits_operator(name) => CopyState::AwaitsRestart,
+            () => CopyState::Unready,
+        };
+        let states = self.slots.keys().map(|name| (name.clone(), state(name)));
+        (!self.is_empty()).then(|| Box::new(SlotCopies(states.collect())))
+    }
+
+    /// Returns true if the slot is dropped after `member_slots_ttl` without a use, unless `slots`
+    /// lists it.
+    pub fn expires(&self, name: &str) -> bool {
+        self.is_managed(name)
+            && match self.origin(name) {
+                None | Some(Origin::Stranded) => true,
+                Some(Origin::Withdrawn) => !self.follows,
+                Some(Origin::Consumer | Origin::Local) => false,
+            }
+    }
+
+    /// Returns true if the slot is recorded and has not been dropped here. A slot that appears
+    /// after the drop was created by the operator or by its consumer.
     pub fn is_managed(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|state| !state.dropped)
     }
 }
 
 /// Returns true if transaction `one` is older than `other`. Transaction IDs wrap around at 2³².
-fn precedes(one: u32, other: u32) -> bool {
+pub(super) fn precedes(one: u32, other: u32) -> bool {
     one.wrapping_sub(other).cast_signed() < 0
 }
 

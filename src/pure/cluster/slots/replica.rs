@@ -1,16 +1,20 @@
-//! Compares a replica with its leader to decide what its copies of permanent logical slots need.
+//! Compares a replica with its leader to decide what its copies of logical slots need.
 //!
 //! Invariant: a copy that nothing advances is dropped. Otherwise it would retain WAL on the replica
-//! and deleted rows on the leader indefinitely.
+//! and deleted rows on the leader indefinitely. A slot that serves a consumer of the standby itself
+//! is never advanced or dropped for an undeclared slot of the same name.
 use super::cascade::{is_fed_by_archive, upstream_chain};
-use super::logical::{LogicalSlotTracker, Step, step};
+use super::logical::{LogicalSlotTracker, Origin, Step, followed, precedes, step};
 use super::synchronization::{blocks_worker, streams_from_leader};
+use super::undeclared::{are_copied, is_undeclared};
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
+use crate::cluster::facts::slot_copies::CopyState;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::state::{ClusterState, Member};
 use crate::config::{Decoding, Dynamic};
 use crate::postgres::slot::slot_name;
+use crate::postgres::version::{Feature, Version};
 
 /// A replica, together with the slots that its leader last reported.
 #[derive(Clone, Debug)]
@@ -18,7 +22,11 @@ pub struct Replica<'a> {
     /// The members through which the replica streams, starting with the replica itself.
     chain: Vec<&'a Member>,
     sql: &'a SqlFacts,
+    leader: &'a Facts,
+    primary: &'a SqlFacts,
     leaders: &'a [Slot],
+    /// True if no copy may be dropped because the leader's report does not list its slot.
+    keeps_copies: bool,
     /// True if no consumer will ever resume on this replica.
     never_serves_consumers: bool,
     /// True if the replica's tags let it stream directly from the leader.
@@ -35,34 +43,142 @@ impl<'a> Replica<'a> {
         facts_of: impl Fn(&RaftId) -> Option<&'a Facts>,
     ) -> Option<Replica<'a>> {
         let leader = cluster.lease.as_ref().map(|lease| lease.holder).filter(|id| *id != own)?;
-        let theirs = facts_of(&leader)?.sql.as_ref().filter(|sql| !sql.in_recovery)?;
+        let leader = facts_of(&leader)?;
+        let primary = leader.sql.as_ref().filter(|sql| !sql.in_recovery)?;
         let chain = upstream_chain(cluster, own);
         let never_serves_consumers = never_leads || is_fed_by_archive(&chain);
         let is_direct = streams_from_leader(cluster, own);
-        Some(Replica { chain, sql, leaders: &theirs.slots, never_serves_consumers, is_direct })
+        let is_reserve = |name| cluster.cutover().is_some_and(|record| record.is_reserve(name));
+        // A report from an earlier timeline lacks the slots that were created since.
+        let keeps_copies = cluster.is_paused()
+            || primary.timeline < sql.timeline
+            || cluster.name_of(own).is_some_and(is_reserve);
+        Some(Replica {
+            chain,
+            sql,
+            leader,
+            primary,
+            leaders: &primary.slots,
+            keeps_copies,
+            never_serves_consumers,
+            is_direct,
+        })
+    }
+
+    /// Updates `known`, and returns the next action for each slot that needs one, with the slot's
+    /// name and database. `is_adopted` is true if another program has started the server.
+    pub fn plan(
+        &self,
+        dynamic: &Dynamic,
+        is_adopted: bool,
+        known: &mut LogicalSlotTracker,
+    ) -> Vec<(String, String, Step)> {
+        let wanted = followed(dynamic, self.leaders);
+        let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+        let own = || self.sql.slots.iter().filter(|slot| !slot.physical);
+        let copies = own().filter(|slot| is_undeclared(slot, dynamic) && self.is_copy(slot));
+        known.classify(dynamic, names.iter().copied().chain(copies.map(|it| it.name.as_str())));
+        names.iter().for_each(|name| self.identify(name, known));
+        self.observe(&wanted, known);
+        known.record_missing_copies(&self.sql.slots);
+        known.record_positions(self.primary, self.sql);
+        if are_copied(dynamic) {
+            known.inherit(&names, is_adopted);
+        }
+        let steps = self.steps(&wanted, known).into_iter();
+        // Nothing could advance a copy in a database whose name is unknown.
+        let steps = steps.filter(|(_, of, _)| !of.database.contains(char::REPLACEMENT_CHARACTER));
+        let mut steps: Vec<_> =
+            steps.map(|(name, of, step)| (name.to_owned(), of.database.clone(), step)).collect();
+        for slot in own().filter(|slot| !names.contains(&slot.name.as_str())) {
+            if self.is_obsolete(slot, known) {
+                steps.push((slot.name.clone(), slot.database.clone(), Step::Drop));
+            }
+        }
+        steps
+    }
+
+    fn decodes(&self) -> bool {
+        Version(self.sql.server_version).has(Feature::DECODING_ON_STANDBYS)
+    }
+
+    /// Returns true if a primary has created the slot. Before version 16, a standby cannot.
+    fn is_copy(&self, own: &Slot) -> bool {
+        own.is_copy || own.synced || !self.decodes()
+    }
+
+    /// Records whether the local slot with the name of an undeclared slot is its copy.
+    fn identify(&self, name: &str, known: &mut LogicalSlotTracker) {
+        let (own, origin) = (named(&self.sql.slots, name), known.origin(name));
+        let is_local = own.is_some_and(|own| {
+            // Surus 0.10.0 did not mark the copies of permanent slots.
+            let was_permanent = origin == Some(Origin::Withdrawn) && known.is_managed(name);
+            // Surus never advances a copy beyond the leader's slot, so a consumer is reading it.
+            let is_passed = |theirs: &Slot| own.confirmed_flush_lsn > theirs.confirmed_flush_lsn;
+            let is_read = self.decodes()
+                && own.active
+                && !own.synced
+                && named(self.leaders, name).is_some_and(is_passed);
+            origin == Some(Origin::Local) || is_read || !(self.is_copy(own) || was_permanent)
+        });
+        if is_local {
+            known.set_origin(name, Origin::Local);
+        } else if origin != Some(Origin::Withdrawn) {
+            known.set_origin(name, Origin::Consumer);
+        }
+    }
+
+    /// Returns true for the copy of an undeclared slot that is gone or needs no copies any more.
+    ///
+    /// A leader also lacks a slot that it has lost at its promotion. A copy that the consumer could
+    /// still read is then the only source of its changes, and is marked as stranded instead.
+    fn is_obsolete(&self, own: &Slot, known: &mut LogicalSlotTracker) -> bool {
+        let (name, theirs) = (own.name.as_str(), named(self.leaders, &own.name));
+        let Some(origin) = known.origin(name).filter(|it| *it != Origin::Local) else {
+            return false;
+        };
+        let is_lost = theirs.is_none()
+            && self.leader.slot_copy(name).is_some_and(|state| state != CopyState::Ready);
+        let is_readable = (known.is_ready(name) || self.decodes())
+            && !own.lost
+            && !known.is_ahead_of(name, self.primary);
+        if is_lost && is_readable && origin != Origin::Withdrawn {
+            known.set_origin(name, Origin::Stranded);
+            return false;
+        }
+        // A rule of `ignore_slots` only seems to match while the database is unknown.
+        let is_certain = !self.keeps_copies && theirs.is_none_or(Slot::has_known_database);
+        is_certain && !own.active && !own.synced
     }
 
     /// Records in `known` which copies exist and how far they have advanced.
-    pub fn observe(&self, wanted: &[(String, Decoding)], known: &mut LogicalSlotTracker) {
-        let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
-        match self.never_serves_consumers {
-            true => known.observe_unusable(&names, &self.sql.slots, self.leaders),
-            false => {
-                known.observe(&names, &self.sql.slots, self.leaders, self.retained_catalog_xmin())
-            }
+    fn observe(&self, wanted: &[(String, Decoding)], known: &mut LogicalSlotTracker) {
+        let mut names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+        if self.never_serves_consumers {
+            return known.observe_unusable(&names, &self.sql.slots, self.leaders);
         }
+        let kept = self.retained_catalog_xmin();
+        if kept == 0 && self.has_retaining_slot() {
+            let is_intact = |name: &str| named(&self.sql.slots, name).is_some_and(|it| !it.lost);
+            let is_copy = |name: &str| known.origin(name) != Some(Origin::Local);
+            names.retain(|name| !(known.is_ready(name) && is_intact(name) && is_copy(name)));
+        }
+        known.observe(&names, &self.sql.slots, self.leaders, kept);
     }
 
     /// Returns the next action for each slot that needs one. A slot that PostgreSQL synchronizes
     /// needs none once the local slot of the same name is dropped. On a replica where no consumer
     /// will resume, the copies tracked in `known` are dropped.
-    pub fn steps<'w>(
+    fn steps<'w>(
         &self,
         wanted: &'w [(String, Decoding)],
         known: &LogicalSlotTracker,
     ) -> Vec<(&'w str, &'w Decoding, Step)> {
         let next = |name: &str| {
             let own = named(&self.sql.slots, name);
+            if known.origin(name) == Some(Origin::Local) {
+                return None;
+            }
             if self.never_serves_consumers {
                 let idle = own.filter(|own| !own.physical && !own.active && !own.synced);
                 return idle.filter(|_| known.is_managed(name)).map(|_| Step::Drop);
@@ -75,12 +191,40 @@ impl<'a> Replica<'a> {
             if own.is_some_and(|own| self.is_superseded(own)) {
                 return Some(Step::Drop);
             }
+            if own.zip(leaders).is_some_and(|(own, theirs)| self.has_lost_two_phase(own, theirs)) {
+                return Some(Step::Drop);
+            }
             let by_postgresql = self.is_direct && leaders.is_some_and(|slot| slot.failover);
-            let due = step(own, leaders, self.sql.replay_lsn)?;
+            let due = step(own, leaders, self.sql.replay_lsn)
+                .or_else(|| self.repeated_step(own?, leaders?, known))?;
             (!by_postgresql || due != Step::Copy).then_some(due)
         };
         let due = wanted.iter().filter_map(|(name, of)| Some((name.as_str(), of, next(name)?)));
         due.collect()
+    }
+
+    /// Returns true if the leader's slot was altered or created again without two-phase decoding.
+    /// A leader that reports its copies also reports that property.
+    fn has_lost_two_phase(&self, own: &Slot, leaders: &Slot) -> bool {
+        let is_idle = !own.active && !own.synced;
+        self.leader.slot_copies.is_some() && is_idle && own.two_phase && !leaders.two_phase
+    }
+
+    /// Returns the action for an idle copy that is at the position of the leader's slot.
+    ///
+    /// An advance raises `catalog_xmin` only to the first value that it finds in the WAL. A second
+    /// advance to the same position raises it to the last, so the consumer need not continue.
+    fn repeated_step(
+        &self,
+        own: &Slot,
+        leaders: &Slot,
+        known: &LogicalSlotTracker,
+    ) -> Option<Step> {
+        let is_idle = !own.active && !own.physical && !own.synced && !leaders.physical;
+        let is_behind = !known.is_ready(&own.name)
+            && precedes(own.catalog_xmin, leaders.catalog_xmin)
+            && own.confirmed_flush_lsn <= self.sql.replay_lsn;
+        (is_idle && !leaders.lost && is_behind).then_some(Step::Advance(own.confirmed_flush_lsn))
     }
 
     /// Returns the non-permanent slots to drop so that PostgreSQL can synchronize the leader's. A
@@ -106,6 +250,13 @@ impl<'a> Replica<'a> {
         let names = self.chain.iter().map(|member| slot_name(&member.name));
         let mut slots = names.filter_map(|name| named(self.leaders, &name));
         slots.find(|slot| slot.active).map_or(0, |slot| slot.catalog_xmin)
+    }
+
+    /// Returns true if the leader still retains the rows for this replica while it reconnects. A
+    /// ready copy then stays ready.
+    fn has_retaining_slot(&self) -> bool {
+        let own = self.chain.first().and_then(|it| named(self.leaders, &slot_name(&it.name)));
+        self.is_direct && own.is_some_and(|slot| !slot.lost && slot.catalog_xmin != 0)
     }
 }
 

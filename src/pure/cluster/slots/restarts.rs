@@ -1,5 +1,5 @@
 //! Staggers the replica restarts that are needed to activate copied logical slots.
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::{Millis, RaftId};
@@ -9,16 +9,36 @@ use crate::cluster::{Millis, RaftId};
 const STAGGER_MS: Millis = 1_500;
 /// Minimum interval between two restarts of a replica for the same slot, in ms.
 const RESTART_AGAIN_MS: Millis = 60_000;
+/// How often that interval doubles while the restarts do not give a lasting copy (P12).
+const DOUBLINGS_MAX: u32 = 6;
+
+/// The properties of a slot that only a new copy can change: its plugin, its database, and whether
+/// it has two-phase decoding.
+type Definition = (String, String, bool);
+
+/// The restarts for one definition of a slot.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Attempts {
+    definition: Option<Definition>,
+    /// The time of the last restart.
+    last: Option<Millis>,
+    doublings: u32,
+}
+
+impl Attempts {
+    /// Returns true if the last restart was less than this number of intervals ago.
+    fn is_within(&self, intervals: u64, now: Millis) -> bool {
+        self.last.is_some_and(|at| now < at + intervals * (RESTART_AGAIN_MS << self.doublings))
+    }
+}
 
 /// Tracks a replica's past restarts and the slots that are waiting for the next restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Restarts {
     /// Since when slots have been waiting for a restart (CLOCK_BOOTTIME, ms), if any are.
     waits_since: Option<Millis>,
-    /// The slots for which this replica was restarted, with the time of the restart.
-    restarted_for: BTreeMap<String, Millis>,
-    /// The slots that have waited while the primary's slot had two-phase decoding.
-    two_phase: BTreeSet<String>,
+    /// The slots that are waiting, or for which this replica was restarted recently.
+    attempts: BTreeMap<String, Attempts>,
 }
 
 impl Restarts {
@@ -34,15 +54,18 @@ impl Restarts {
         now: Millis,
     ) -> bool {
         self.waits_since = (!waiting_slots.is_empty()).then(|| self.waits_since.unwrap_or(now));
-        self.restarted_for.retain(|_, at| now < *at + RESTART_AGAIN_MS);
+        self.attempts.retain(|name, it| waiting_slots.contains(&&**name) || it.is_within(2, now));
         let Some(since) = self.waits_since else { return false };
-        // A subscription enables two-phase decoding soon after the first copy, which has not failed.
-        for name in waiting_slots.iter().filter(|name| has_two_phase(others, name)) {
-            if self.two_phase.insert((*name).to_owned()) {
-                self.restarted_for.remove(*name);
+        let mut again = true;
+        for name in waiting_slots {
+            let (attempts, definition) =
+                (self.attempts.entry((*name).to_owned()).or_default(), definition(others, name));
+            // A copy of a slot that has changed repeats no earlier attempt.
+            if definition.is_some() && definition != attempts.definition {
+                *attempts = Attempts { definition, ..Attempts::default() };
             }
+            again &= attempts.is_within(1, now);
         }
-        let again = waiting_slots.iter().all(|name| self.restarted_for.contains_key(*name));
         let restarts = |facts: &&Facts| matches!(facts.phase, Phase::Restarting | Phase::Promoting);
         let waits_too = |facts: &&&Facts| !facts.nofailover() && lacks(facts, waiting_slots);
         let before_us = others.iter().filter(|facts| facts.raft_id < own).filter(waits_too);
@@ -52,13 +75,20 @@ impl Restarts {
 
     /// Records that this replica is restarting for these slots.
     pub fn record_restart(&mut self, waiting_slots: &[&str], now: Millis) {
-        self.restarted_for.extend(waiting_slots.iter().map(|name| ((*name).to_owned(), now)));
+        for name in waiting_slots {
+            let attempts = self.attempts.entry((*name).to_owned()).or_default();
+            let is_repeated = attempts.last.is_some() && !attempts.is_within(1, now);
+            attempts.doublings = (attempts.doublings + u32::from(is_repeated)).min(DOUBLINGS_MAX);
+            attempts.last = Some(now);
+        }
     }
 }
 
-fn has_two_phase(members: &[&Facts], name: &str) -> bool {
+/// Returns the definition of the primary's slot, if a primary reports it.
+fn definition(members: &[&Facts], name: &str) -> Option<Definition> {
     let primaries = members.iter().filter_map(|it| it.sql.as_ref()).filter(|sql| !sql.in_recovery);
-    primaries.flat_map(|sql| &sql.slots).any(|slot| slot.name == name && slot.two_phase)
+    let slot = primaries.flat_map(|sql| &sql.slots).find(|slot| slot.name == name)?;
+    Some((slot.plugin.clone(), slot.database.clone(), slot.two_phase))
 }
 
 /// Returns true if the member is a replica that lacks one of these slots.
@@ -121,10 +151,12 @@ mod tests {
         assert!(!is_due(&["cdc"], false, 1_999 + RESTART_AGAIN_MS));
         assert!(is_due(&["cdc", "new"], false, 3_000), "another slot is waiting");
         assert!(is_due(&["cdc"], false, 3_000 + RESTART_AGAIN_MS));
+        assert!(!is_due(&["cdc"], false, 2_999 + 3 * RESTART_AGAIN_MS), "the interval has doubled");
+        assert!(is_due(&["cdc"], false, 3_000 + 3 * RESTART_AGAIN_MS));
     }
 
     #[test]
-    fn two_phase_decoding_permits_one_more_restart() {
+    fn changed_slot_permits_one_more_restart() {
         let mut restarts = Restarts::default();
         let mut restarts_at = |now, two_phase| {
             let slot = Slot { name: "cdc".into(), two_phase, ..Slot::default() };

@@ -6,11 +6,12 @@
 //! are marked `synced`, and exits at the first unmarked slot whose name it wants to use.
 //! Source: PostgreSQL manual, "Replication Slot Synchronization".
 use super::cascade::{is_fed_by_archive, upstream_chain};
-use super::logical::wanted;
+use super::logical::followed;
+use super::undeclared::needs_copies;
 use crate::cluster::RaftId;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::Slot;
-use crate::cluster::state::ClusterState;
+use crate::cluster::state::{ClusterState, Member};
 use crate::config::Dynamic;
 
 /// Returns true if the member's tags let it stream directly from the leader.
@@ -29,8 +30,12 @@ pub(crate) fn blocks_worker(own: &Slot, leaders: &[Slot]) -> bool {
 pub struct Synchronization {
     /// Names of the slots that the worker can copy to this node.
     by_postgresql: Vec<String>,
-    /// Names of the permanent logical slots.
-    permanent: Vec<String>,
+    /// Names of the slots that need copies.
+    followed: Vec<String>,
+    /// True if the leader has undeclared slots.
+    has_undeclared: bool,
+    /// True if another member streams from this node.
+    is_upstream: bool,
     is_direct: bool,
 }
 
@@ -49,12 +54,19 @@ impl Synchronization {
         // Between two leaders, any other member may become the source.
         let leader = cluster.lease.as_ref().map(|lease| lease.holder).filter(|id| *id != own);
         let is_source = |id: RaftId| is_direct && id != own && leader.is_none_or(|it| it == id);
-        let sources = cluster.members.keys().filter(|id| is_source(**id)).filter_map(facts_of);
+        let sources = cluster.members.keys().filter(|id| is_source(**id)).filter_map(&facts_of);
         let slots = sources.filter_map(|facts| facts.sql.as_ref()).flat_map(|sql| &sql.slots);
         let copied = slots.filter(|slot| slot.failover && !slot.lost);
+        let primary = leader.and_then(|id| facts_of(&id)?.sql.as_ref());
+        let leaders = primary.map_or(&[][..], |sql| &sql.slots);
+        let streams_from_us = |member: &Member| {
+            member.tags.replicatefrom().is_some_and(|it| Some(&*it) == cluster.name_of(own))
+        };
         Synchronization {
             by_postgresql: copied.map(|slot| slot.name.clone()).collect(),
-            permanent: wanted(dynamic).into_iter().map(|(name, _)| name).collect(),
+            followed: followed(dynamic, leaders).into_iter().map(|(name, _)| name).collect(),
+            has_undeclared: leaders.iter().any(|slot| needs_copies(slot, dynamic)),
+            is_upstream: cluster.members.values().any(streams_from_us),
             is_direct,
         }
     }
@@ -64,18 +76,24 @@ impl Synchronization {
         !self.by_postgresql.is_empty()
     }
 
+    /// Returns true if this standby needs `hot_standby_feedback` for undeclared slots. A member
+    /// that `never_leads` has no copies, but passes on the feedback of its own standbys.
+    pub fn needs_feedback(&self, never_leads: bool) -> bool {
+        self.has_undeclared && (!never_leads || self.is_upstream)
+    }
+
     /// Returns the `synced` flag with which a local slot must start, or `None` to leave it as it
     /// is.
     ///
     /// Marking a former leader's slot makes the worker continue with it. A dropped slot would be
     /// replaced only after its consumer has advanced, and another change of leader before that
-    /// would lose it. Conversely, Surus can advance a permanent slot only if it is not marked.
+    /// would lose it. Conversely, Surus can advance a copy only if it is not marked.
     pub fn synced_flag(&self, name: &str, has_failover: bool) -> Option<bool> {
         let contains = |names: &[String]| names.iter().any(|other| other == name);
         if has_failover && contains(&self.by_postgresql) {
             return Some(true);
         }
-        (contains(&self.permanent) && !(has_failover && self.is_direct)).then_some(false)
+        (contains(&self.followed) && !(has_failover && self.is_direct)).then_some(false)
     }
 }
 
@@ -85,7 +103,7 @@ mod tests {
 
     use super::*;
     use crate::cluster::facts::sql::SqlFacts;
-    use crate::cluster::state::{Lease, Member, Purpose};
+    use crate::cluster::state::{Lease, Purpose};
 
     /// The plan of n1, if n2 has the failover slots `cdc` (permanent) and `sub`, and n3 has none.
     fn of_n1(leader: Option<RaftId>, tags: &Value) -> Synchronization {

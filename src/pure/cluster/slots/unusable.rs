@@ -1,6 +1,7 @@
 //! Finds logical slots from which no consumer can resume on this node. Such slots still retain WAL
 //! and deleted rows.
 use super::successor::Successor;
+use super::undeclared::are_copied;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::config::Dynamic;
 use crate::postgres::version::{Feature, Version};
@@ -11,12 +12,12 @@ use crate::postgres::version::{Feature, Version};
 /// After another site has taken over, all such slots are dropped, because their consumers would
 /// decode WAL written by another cluster. After another member has, only the leftover slots of a
 /// former leader are dropped (SL-6). Slots configured in `slots` track the leader, but nothing
-/// advances the rest.
+/// advances the rest. While undeclared slots are copied, a leftover slot is treated as a copy.
 pub fn unusable(successor: Option<Successor>, sql: &SqlFacts, dynamic: &Dynamic) -> Vec<String> {
     let Some(successor) = successor else { return Vec::new() };
     let follows = successor == Successor::Site;
     let decodes = Version(sql.server_version).has(Feature::DECODING_ON_STANDBYS);
-    if !sql.in_recovery || !follows && decodes {
+    if !sql.in_recovery || !follows && (decodes || are_copied(dynamic)) {
         return Vec::new();
     }
     let is_kept = |slot: &Slot| {

@@ -57,7 +57,7 @@ mod tests {
         let mut wal = Wal::default();
         (0..9).for_each(|id| wal.push(1, id));
         let of = Decoding { database: String::new(), plugin: String::new() };
-        let at = |confirmed| LogicalSlot { of: of.clone(), confirmed };
+        let at = |confirmed| LogicalSlot::new(of.clone(), confirmed);
         let mut consumer = Consumer::default();
         consumer.begin(&at(3), &wal);
         consumer.read(&mut at(3), &wal, 5);

@@ -2,7 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{known, store_slot_state, wanted};
+use super::{known, store_slot_state, update, wanted, with_copies};
 use crate::node::NodeContext;
 use crate::node::health::monitor;
 use crate::os::clock;
@@ -10,7 +10,7 @@ use crate::postgres::Server;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical::LogicalSlotTracker;
-use surus_pure::config::Decoding;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
 
@@ -25,9 +25,10 @@ const DROP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Before a promotion to `timeline`, drops the slot copies that `evaluate_slots` would drop
 /// afterwards, because a consumer that searches for the writable server connects immediately.
 /// Failures are left to [`check_slots_after_promotion`].
-pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32) {
-    let Some(unusable) = unready(context, timeline).filter(|all| !all.is_empty()) else { return };
+pub async fn drop_unready(context: &Rc<NodeContext>, server: &Server, timeline: u32) {
     let dropping = async {
+        let unusable = unready(context, server, timeline).await;
+        let Some(unusable) = unusable.filter(|all| !all.is_empty()) else { return };
         // If this fails, the affected slot is reported below as in use.
         server.end_slot_advances().await.ok();
         for name in &unusable {
@@ -36,7 +37,7 @@ pub async fn drop_unready(context: &NodeContext, server: &Server, timeline: u32)
             }
         }
     };
-    tokio::time::timeout(DROP_TIMEOUT, dropping).await.ok();
+    tokio::time::timeout(DROP_TIMEOUT, Box::pin(dropping)).await.ok();
 }
 
 /// Drops a slot copy and records the drop. A slot of the same name that exists after the promotion
@@ -50,28 +51,40 @@ async fn drop_before_promotion(
         return Err("the slot is in use by a client".into());
     }
     log_lost_slot(name);
-    let mut known = known(context)?;
-    known.mark_lost(name);
-    store_slot_state(context, server, known).await
+    update(context, server, |known| known.mark_lost(name)).await
 }
 
 fn log_lost_slot(name: &str) {
     tracing::error!(
         name,
         "this logical slot was lost in the leader change, so its consumer must resynchronize; \
-         create the slot manually, or remove it from `slots` and add it again"
+         create the slot manually or, if it is under `slots`, remove it there and add it again"
     );
 }
 
 /// Returns the slot copies that would be unready if this standby led on `timeline`, if known.
-fn unready(context: &NodeContext, timeline: u32) -> Option<Vec<String>> {
-    let sql = context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery)?;
-    let left = Some(Switch { timeline: sql.timeline, at: sql.position() });
+async fn unready(context: &Rc<NodeContext>, server: &Server, timeline: u32) -> Option<Vec<String>> {
+    let standby = || context.seen.borrow().server.sql.clone().filter(|sql| sql.in_recovery);
+    if known(context).ok()?.is_empty() {
+        return None;
+    }
+    let (view, own) = (context.view(), standby()?);
+    // The former primary's last report can be newer than the last round of maintenance.
+    let reports = view.facts.values().filter_map(|heard| heard.facts.sql.as_ref());
+    let record = |known: &mut LogicalSlotTracker| {
+        let primaries = reports.filter(|sql| sql.writes_on(own.timeline));
+        primaries.for_each(|primary| known.record_positions(primary, &own));
+    };
+    update(context, server, record).await.ok();
+    if known(context).ok()?.has_consumer_ahead() {
+        monitor::poll(context, 0).await;
+    }
+    let sql = with_copies(server, &standby()?).await.ok()?;
+    let at = if sql.end_is_unknown { Lsn(u64::MAX) } else { sql.position() };
+    let left = Some(Switch { timeline: sql.timeline, at });
     let leads = SqlFacts { in_recovery: false, timeline, left, ..sql };
-    let wanted = wanted(&context.dynamic());
-    let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
     let unusable =
-        known(context).ok()?.validate_on_leader(&names, &leads, &context.view().cluster.timelines);
+        known(context).ok()?.update_on_leader(&context.dynamic(), &leads, &view.cluster.timelines);
     Some(unusable.into_iter().filter(|name| !has_keep_unready(context, name)).collect())
 }
 
@@ -84,12 +97,12 @@ fn has_keep_unready(context: &NodeContext, name: &str) -> bool {
 /// Runs `evaluate_slots` on the current slots after a promotion, before clients are routed to
 /// this node. After a failure, housekeeping is triggered immediately and retries.
 pub async fn check_slots_after_promotion(context: &Rc<NodeContext>, server: &Server) {
-    let wanted = wanted(&context.dynamic());
-    if wanted.is_empty() && known(context) == Ok(LogicalSlotTracker::default()) {
+    if wanted(&context.dynamic()).is_empty() && known(context) == Ok(LogicalSlotTracker::default())
+    {
         return;
     }
     let evaluated = match facts_after_promotion(context).await {
-        Ok(sql) => evaluate_slots(context, server, &wanted, &sql).await,
+        Ok(sql) => evaluate_slots(context, server, &sql).await,
         Err(problem) => Err(problem),
     };
     if let Err(problem) = evaluated {
@@ -124,13 +137,12 @@ async fn facts_after_promotion(context: &Rc<NodeContext>) -> Result<SqlFacts, Pr
 pub(super) async fn evaluate_slots(
     context: &NodeContext,
     server: &Server,
-    wanted: &[(String, Decoding)],
     sql: &SqlFacts,
 ) -> Result<LogicalSlotTracker, Problem> {
-    let names: Vec<&str> = wanted.iter().map(|(name, _)| name.as_str()).collect();
+    let sql = &with_copies(server, sql).await?;
     let before = known(context)?;
     let mut now = before.clone();
-    let unusable = now.validate_on_leader(&names, sql, &context.view().cluster.timelines);
+    let unusable = now.update_on_leader(&context.dynamic(), sql, &context.view().cluster.timelines);
     let (kept, unusable): (Vec<String>, Vec<String>) =
         unusable.into_iter().partition(|name| has_keep_unready(context, name));
     for name in &kept {
@@ -141,7 +153,7 @@ pub(super) async fn evaluate_slots(
              if tables were altered recently, its consumer may get errors or incorrect rows"
         );
     }
-    for name in names.iter().filter(|name| now.is_lost(name) && !before.is_lost(name)) {
+    for name in now.lost().filter(|name| !before.is_lost(name)) {
         log_lost_slot(name);
     }
     store_slot_state(context, server, now.clone()).await?;
@@ -222,8 +234,7 @@ mod tests {
             "the slot is not recreated"
         );
         let recreated = SqlFacts { timeline: 2, slots: vec![slot("cdc")], ..SqlFacts::default() };
-        let evaluated =
-            evaluate_slots(context, &server, &wanted(&context.dynamic()), &recreated).await;
+        let evaluated = evaluate_slots(context, &server, &recreated).await;
         assert!(
             !evaluated.expect("the slot state is stored").is_lost("cdc"),
             "the consumer has created a new slot"
@@ -261,8 +272,7 @@ mod tests {
         node.set_sql_facts(SqlFacts { in_recovery: true, timeline: 1, ..sql.clone() });
         drop_unready(context, &server, 2).await;
         for _ in 0..2 {
-            let evaluated =
-                evaluate_slots(context, &server, &wanted(&context.dynamic()), &sql).await;
+            let evaluated = evaluate_slots(context, &server, &sql).await;
             assert!(
                 evaluated.expect("the slot state is stored").is_lost("cdc"),
                 "no consumer may resume from the copy"
@@ -286,7 +296,7 @@ mod tests {
         copied.observe(&["cdc", "kept"], &slots, &slots, 0);
         store_slot_state(context, &server, copied).await.expect("the slot state is stored");
         let sql = SqlFacts { slots: slots.to_vec(), ..SqlFacts::default() };
-        let evaluated = evaluate_slots(context, &server, &wanted(&context.dynamic()), &sql).await;
+        let evaluated = evaluate_slots(context, &server, &sql).await;
         assert!(evaluated.is_err(), "no PostgreSQL is running to drop the other slot");
         let known = known(context).expect("the slot state is readable");
         assert!(known.is_lost("cdc") && known.is_ready("kept"));

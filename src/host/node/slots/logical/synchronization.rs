@@ -6,17 +6,19 @@ use surus_pure::cluster::slots::replica::Replica;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
 
-/// Returns true if the configuration of this running standby must be rewritten to start the worker.
+/// Returns true if the configuration of this running standby must be rewritten to start the worker,
+/// or to enable the feedback that the copies of undeclared slots need.
 pub(in crate::node) fn is_worker_missing(context: &NodeContext) -> bool {
     let is_standby = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| sql.in_recovery);
-    if !is_standby || !config_files::needs_slot_worker(context) {
+    let needs_worker = is_standby && config_files::needs_slot_worker(context);
+    if !(needs_worker || is_standby && config_files::needs_slot_feedback(context)) {
         return false;
     }
     let Ok(Some(text)) = context.server().and_then(|server| server.conf_text()) else {
         return false;
     };
     let is_on = |name: &str| setting_in(&text, name).as_deref() == Some("on");
-    !is_on("hot_standby_feedback") || !is_on("sync_replication_slots")
+    !is_on("hot_standby_feedback") || needs_worker && !is_on("sync_replication_slots")
 }
 
 /// Assigns each local slot either to the worker or to Surus before a start as a standby. After a

@@ -28,21 +28,19 @@ async fn slot_lost_in_failover_is_not_recreated() {
     let logical = json!({"type": "logical", "database": "db", "plugin": "pgoutput"});
     let slots = json!({"copied": logical, "lost": logical, "new": logical});
     node.configure(&json!({"slots": slots}));
-    let wanted = wanted(&context.dynamic());
     node.lease(2);
     let ours = Slot { physical: true, active: true, ..slot("n1") };
     let leaders = vec![slot("copied"), Slot { failover: true, ..slot("lost") }, ours];
     let sql = Some(SqlFacts { slots: leaders, ..SqlFacts::default() });
     node.receive_facts(Facts { raft_id: 2, sql, ..Facts::default() });
     let own = standby(vec![slot("copied")]);
-    follow(context, &server, &wanted, &own).await.expect("the replica's slots are maintained");
+    follow(context, &server, &own).await.expect("the replica's slots are maintained");
     context.seen.borrow_mut().upkeep.logical = Default::default();
     let noted = known(context).expect("the slot state is readable");
     assert!(noted.is_ready("copied") && !noted.is_ready("lost"));
     assert_eq!(count_ready(context), 1);
 
-    let now =
-        evaluate_slots(context, &server, &wanted, &own).await.expect("no slot needs to be dropped");
+    let now = evaluate_slots(context, &server, &own).await.expect("no slot needs to be dropped");
     assert!(now.is_ready("copied") && now.is_lost("lost") && !now.is_lost("copied"));
     assert_eq!(known(context), Ok(now.clone()));
     let missing = ["copied", "lost", "new"].map(|name| now.is_missing(name, &own.slots));
@@ -55,10 +53,9 @@ async fn slot_lost_in_failover_is_not_recreated() {
 async fn dropped_slot_copy_is_not_ready() {
     let (node, server) = with_ready_copy().await;
     let context = &node.context;
-    let wanted = wanted(&context.dynamic());
     enable_failover(&node);
     let own = SqlFacts { replay_lsn: Lsn(50), ..standby(vec![at(20)]) };
-    let refused = follow(context, &server, &wanted, &own).await;
+    let refused = follow(context, &server, &own).await;
     assert!(refused.is_err(), "no PostgreSQL is running to drop the slot");
     assert_eq!(count_ready(context), 0);
 }
@@ -70,9 +67,7 @@ async fn with_ready_copy() -> (FakeNode, Server) {
     let server = context.server().expect("the node has a server");
     n2_leads(&node);
     let own = standby(vec![at(50)]);
-    follow(context, &server, &wanted(&context.dynamic()), &own)
-        .await
-        .expect("the slot state is stored");
+    follow(context, &server, &own).await.expect("the slot state is stored");
     assert_eq!(count_ready(context), 1);
     (node, server)
 }
@@ -116,8 +111,7 @@ async fn slots_are_copied_and_advanced_unless_postgres_syncs_them() {
     let server = context.server().expect("the node has a server");
     n2_leads(&node);
     node.update_view(|view| view.cluster.pause = Some(Pause::default()));
-    let wanted = wanted(&context.dynamic());
-    let fails = async |own: SqlFacts| follow(context, &server, &wanted, &own).await.is_err();
+    let fails = async |own: SqlFacts| follow(context, &server, &own).await.is_err();
     assert!(fails(before_17(vec![])).await && fails(standby(vec![])).await);
     assert!(!fails(before_17(vec![at(50)])).await, "the copy is at the leader's LSN");
     node.set_sql_facts(SqlFacts { replay_lsn: Lsn(50), ..before_17(vec![at(20)]) });
@@ -228,9 +222,7 @@ async fn new_leader_marks_uncopied_slots_as_lost() {
     let server = context.server().expect("the node has a server");
     n2_leads(&node);
     enable_failover(&node);
-    follow(context, &server, &wanted(&context.dynamic()), &standby(vec![]))
-        .await
-        .expect("the replica's slots are maintained");
+    follow(context, &server, &standby(vec![])).await.expect("the replica's slots are maintained");
     let is_lost = || known(context).expect("the slot state is readable").is_lost("cdc");
     assert!(!is_lost(), "the leader has the slot");
     node.set_sql_facts(SqlFacts::default());

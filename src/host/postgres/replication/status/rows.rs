@@ -54,6 +54,8 @@ pub(super) fn slots(mut rows: Vec<SlotRow>, names: &Names) -> Vec<Slot> {
         synced: row.synced,
         failover: row.failover,
         two_phase: row.two_phase,
+        temporary: row.temporary,
+        is_copy: false,
     };
     rows.into_iter().map(convert).collect()
 }
@@ -126,8 +128,14 @@ mod tests {
             failover: true,
             ..Slot::default()
         };
-        let physical =
-            Slot { name: "n2".into(), physical: true, active: true, xmin: 6, ..Slot::default() };
+        let physical = Slot {
+            name: "n2".into(),
+            physical: true,
+            active: true,
+            xmin: 6,
+            temporary: true,
+            ..Slot::default()
+        };
         assert_eq!(slots, [logical, physical]);
 
         let rows = json!([{"application_name": "n2", "flush_lsn": "1/0"}, null]).to_string();

@@ -2,7 +2,7 @@
 //! leader lacks their slots, the consumers have to resynchronize from scratch.
 use crate::api::Answer;
 use crate::api::snapshot::{Snapshot, valid_sql_facts};
-use crate::cluster::slots::logical::wanted;
+use crate::cluster::slots::logical::lost_on;
 use crate::cluster::state::FailoverRequest;
 
 use super::verdicts;
@@ -14,14 +14,12 @@ pub fn check_slots_ready(snapshot: &Snapshot, request: &FailoverRequest) -> Resu
     let holder = snapshot.view.cluster.lease.as_ref().map(|lease| lease.holder);
     let leader =
         holder.and_then(|id| snapshot.heard(id)).and_then(|report| valid_sql_facts(&report.facts));
-    let exists_on_leader = |name: &str| {
-        leader.is_some_and(|sql| sql.slots.iter().any(|slot| slot.name == name && !slot.physical))
-    };
-    let slots = wanted(snapshot.dynamic).iter().filter(|(name, _)| exists_on_leader(name)).count();
+    let Some(leader) = leader else { return Ok(()) };
     let is_candidate = |name: &str| request.candidate.as_deref().is_none_or(|named| named == name);
     let missing_slots = |name: &str| {
         let report = snapshot.heard(snapshot.id_of(name)?)?;
-        Some((slots.saturating_sub(report.facts.logical_slots_ready), name.to_owned()))
+        let lost = lost_on(&report.facts, leader, snapshot.dynamic);
+        Some((lost.len(), name.to_owned(), lost.join(", ")))
     };
     let next = verdicts(snapshot, request).into_iter().filter(|(_, verdict)| verdict.is_ok());
     let best = next
@@ -29,11 +27,11 @@ pub fn check_slots_ready(snapshot: &Snapshot, request: &FailoverRequest) -> Resu
         .filter_map(|(name, _)| missing_slots(name))
         .min();
     match best {
-        Some((number, name)) if number > 0 => {
+        Some((number, name, slots)) if number > 0 => {
             let text = format!(
                 "consumers of {number} logical slot(s) would have to resynchronize from scratch on \
-                 {name}; wait until its copies of the slots are ready, or send \"force\": true \
-                 (--force)"
+                 {name}, which has no usable copy of {slots}; `surus doctor` shows why; to accept \
+                 the loss, send \"force\": true (--force)"
             );
             Err(Answer::new(412, text))
         }
