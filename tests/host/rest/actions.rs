@@ -10,6 +10,7 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::failover::eligibility::{Candidate, Election};
 use surus_pure::cluster::failover::rank::rank;
+use surus_pure::cluster::state::lease_end::LeaseEnd;
 use surus_pure::cluster::state::{Decision, FailoverRequest, Failsafe, Pause, Standby};
 use surus_pure::config::{Dynamic, SynchronousMode};
 use surus_pure::postgres::state::PgState;
@@ -335,6 +336,10 @@ fn break_pg1(fault: &str, node: &mut Node) {
 fn arbiter_chooses_pg1(node: &Node, request: &FailoverRequest) -> bool {
     let mut cluster = node.view.cluster.clone();
     (cluster.lease, cluster.failover_in_force) = (None, true);
+    let (epoch, position) = (cluster.epoch, Some((1, Lsn(1))));
+    let end =
+        LeaseEnd { epoch, holder: "pg0".into(), position, clean: true, ..LeaseEnd::default() };
+    cluster.lease_end = Some(end.into());
     let fresh = |id: &u64| node.view.facts.get(id).map(|report| &*report.facts);
     let members = cluster.members.iter().filter(|(_, member)| member.name == "pg1");
     let candidates: Vec<Candidate> =
@@ -393,7 +398,11 @@ fn arbiter_accepts_every_candidate_that_rest_accepts() {
         ("nothing", 0),
         ("nothing", 1),
         ("nothing", 2),
+        ("not synchronous", 0),
+        ("not synchronous", 1),
         ("not synchronous", 2),
+        ("nobody synchronous", 0),
+        ("nobody synchronous", 1),
         ("nobody synchronous", 2),
     ];
     assert_eq!(accepted, lenient, "a leader does not stop for a lagging candidate");

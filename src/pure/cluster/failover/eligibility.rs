@@ -19,8 +19,8 @@ use crate::cluster::state::{ClusterState, FailoverRequest, Member, Sync};
 use crate::config::{Dynamic, SynchronousMode};
 use crate::postgres::wal::lsn::Lsn;
 
+mod clean_stop;
 mod ineligible;
-mod local_successor;
 mod position;
 mod quorum;
 mod reverted;
@@ -282,7 +282,7 @@ fn check_synchronous(
     }
     if sync.leader != *name && !sync.sync_standby.contains(name) {
         return match candidate.fresh {
-            Some(facts) if local_successor::gets_all_wal(election, sync, facts, kept) => Ok(false),
+            Some(facts) if clean_stop::gets_all_wal(election, sync, facts, kept) => Ok(false),
             _ => Err(Ineligible::NotSynchronous { sync_standby: sync.sync_standby.clone() }),
         };
     }

@@ -3,6 +3,7 @@ use super::tests::{Case, assert_eligible, healthy, ineligible_reason};
 use super::*;
 use crate::cluster::facts::sql::{ANY_TIMELINE, SqlFacts};
 use crate::cluster::state::Initialize;
+use crate::cluster::state::lease_end::LeaseEnd;
 use crate::postgres::state::PgState;
 use crate::postgres::wal::timeline_history::Switch;
 
@@ -248,5 +249,29 @@ fn wal_after_manual_promotion_is_not_lost_wal() {
             fresh: it.facts.as_ref(),
         });
         assert_eq!(reverted::lost_bytes(&election, &all, "b", Lsn(100)), lost, "{timeline}");
+    }
+}
+
+#[test]
+fn replica_outside_the_quorum_needs_the_end_of_a_clean_shutdown() {
+    let stopped = |c: &mut Case, change: fn(&mut LeaseEnd)| {
+        c.dynamic.synchronous_mode = SynchronousMode::Quorum;
+        c.cluster.sync = Some(Sync { leader: "a".into(), ..Sync::default() });
+        let (epoch, position) = (c.cluster.epoch, Some((c.sql().timeline, c.sql().position())));
+        let mut end =
+            LeaseEnd { epoch, holder: "a".into(), position, clean: true, ..LeaseEnd::default() };
+        change(&mut end);
+        c.cluster.lease_end = Some(end.into());
+    };
+    assert_eligible(|c| stopped(c, |_| ()));
+    let doubts: [fn(&mut LeaseEnd); 4] = [
+        |end| end.clean = false,
+        |end| end.epoch += 1,
+        |end| end.holder = "c".into(),
+        |end| end.position = end.position.map(|(timeline, lsn)| (timeline, Lsn(lsn.0 + 1))),
+    ];
+    for doubt in doubts {
+        let outside = Ineligible::NotSynchronous { sync_standby: Vec::new() };
+        assert_eq!(ineligible_reason(|c| stopped(c, doubt)), outside);
     }
 }

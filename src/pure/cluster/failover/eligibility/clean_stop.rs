@@ -1,11 +1,12 @@
-//! Lets a planned change of primary stay in the primary's site in quorum mode.
+//! Lets a replica outside the synchronous set succeed a primary that has stopped cleanly.
 //!
-//! With `prefer_remote`, which is a default, the local replicas are outside the synchronous set.
-//! They still have every commit once they have received the leader's clean shutdown.
+//! In quorum mode, a replica is outside the set for a moment after it has started, and permanently
+//! if it is in the primary's site under `prefer_remote`. It still has every commit once it has
+//! received the end of the primary's WAL. Mode `on` keeps Patroni's stricter rule.
 use super::{EffectivePosition, Election};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Sync;
-use crate::config::{CrossSite, SynchronousMode};
+use crate::config::SynchronousMode;
 
 /// Returns true if a member outside `sync` has all of the leader's WAL, or will receive it before
 /// the leader has stopped for a switchover.
@@ -16,10 +17,7 @@ pub(super) fn gets_all_wal(
     (timeline, position): EffectivePosition,
 ) -> bool {
     let (cluster, dynamic) = (election.cluster, election.dynamic);
-    if dynamic.synchronous_mode != SynchronousMode::Quorum
-        || dynamic.synchronous_cross_site != CrossSite::PreferRemote
-        || facts.tags.nosync()
-    {
+    if dynamic.synchronous_mode != SynchronousMode::Quorum || facts.tags.nosync() {
         return false;
     }
     if election.leader_runs {
