@@ -24,16 +24,25 @@ def members(host: Host) -> dict[str, dict[str, object]]:
     return {row["Member"]: row for row in json.loads(host.run("surus ctl list -f json"))}
 
 
+def wait_for_quorum(host: Host) -> None:
+    def has_quorum() -> bool:
+        return [row["Role"] for row in members(host).values()].count("Quorum Standby") == 2
+
+    wait_until("both replicas are quorum standbys", has_quorum)
+
+
 def make_primary(host: Host) -> None:
     host.wait("leader streaming=2")
     if members(host)[host.name]["Role"] != "Leader":
         host.run(f"surus ctl switchover --candidate {host.name} --force --strict")
     host.wait(f"leader={host.name} streaming=2")
+    wait_for_quorum(host)
 
 
 def first_start(manual: Manual, pg1: Host, pg2: Host) -> None:
     page = "first-cluster.md"
     manual.command(page, "Create the cluster", "ctl wait").show(pg1, "^Conditions")
+    wait_for_quorum(pg1)
     manual.report(manual.command(page, "Check the cluster", "ctl list"), pg1)
     manual.report(manual.command(page, "Check the cluster", "doctor"), pg1, "^No risks")
     log = manual.command("flows.md", "Initialization", "journalctl")
@@ -61,14 +70,14 @@ def reported_position(host: Host) -> int:
 
 
 def fail_over(manual: Manual, pg1: Host, pg2: Host, pg3: Host) -> None:
-    """Powers off the primary pg2. pg3 lags too much to be promoted, and pg1 lacks three commits."""
+    """Powers off the primary pg2. pg3 lags, and pg1 lacks three commits that did not wait for a standby."""
     make_primary(pg2)
     wait_until("the primary is not the arbiter", lambda: "leader, arbiter" not in pg1.run("surus ctl members -f tsv"))
     stop_sending(pg2, pg3)
     pg2.sql("CREATE TABLE orders AS SELECT generate_series(1, 50000) AS id")
     wait_until("pg1 has the table", lambda: pg1.sql("SELECT to_regclass('orders')"))
     stop_sending(pg2, pg1)
-    pg2.sql("INSERT INTO orders VALUES (1);\n" * 3)
+    pg2.sql("SET synchronous_commit = local;\n" + "INSERT INTO orders VALUES (1);\n" * 3)
     end = int(pg2.sql("SELECT pg_current_wal_flush_lsn() - '0/0'"))
     wait_until("the primary has reported the commits", lambda: min(map(reported_position, (pg1, pg3))) >= end)
     pg2.power_off()
