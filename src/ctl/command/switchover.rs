@@ -63,10 +63,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     if at.is_some() && body.pause {
         return Err("Can't schedule switchover in the paused state".into());
     }
-    rewind_warnings(&body).filter(|_| at.is_none()).for_each(|text| line(&text));
-    if let Some(text) = unlogged::warning(client, leader, "switchover") {
-        line(&format!("warning: {text}"));
-    }
+    print_consequences(client, &body, leader, at.is_some());
     let mut force = task.force;
     let candidates = in_site(&all, task.site.as_deref());
     let lost = slot_loss_warning(&body, &candidates, candidate.as_deref()).filter(|_| at.is_none());
@@ -107,6 +104,14 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         ..SwitchRequest::default()
     };
     send_request(client, &scope, &request)
+}
+
+/// Prints the warnings that apply even if the command asks for no confirmation.
+fn print_consequences(client: &Client, body: &Cluster, leader: &Member, is_scheduled: bool) {
+    rewind_warnings(body).filter(|_| !is_scheduled).for_each(|text| line(&text));
+    if let Some(text) = unlogged::warning(client, leader, "switchover") {
+        line(&format!("warning: {text}"));
+    }
 }
 
 /// Validates the request that a confirmed switchover would send.
