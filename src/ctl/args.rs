@@ -33,7 +33,7 @@ pub use query::Query;
 pub use reinit::Reinit;
 pub use restart::{Flush, Reload, Restart};
 pub use restore::{Consent, Restore};
-pub use standby_cluster::{DemoteCluster, PromoteCluster};
+pub use standby_cluster::{DemoteCluster, ForgetPeer, PromoteCluster};
 pub use switch::{Failover, Switchover};
 pub use token::{JoinRole, NewToken, Token, TokenTask};
 pub use upgrade::{Upgrade, UpgradePostgresql, UpgradeTask};
@@ -138,6 +138,8 @@ pub enum Task {
     PromoteCluster(PromoteCluster),
     /// Demote a primary cluster to a standby cluster
     DemoteCluster(DemoteCluster),
+    /// Forget another site that this cluster has learned
+    ForgetPeer(ForgetPeer),
     /// Show Raft voters and failure tolerance; add members, change their voting role or remove lost
     /// members
     Members(Members),

@@ -149,6 +149,7 @@ fn perform(arguments: &Arguments) -> Outcome {
         Task::DcsGet(task) => command::show::dcs_get(&client, task),
         Task::PromoteCluster(task) => command::standby_cluster::promote(&client, task),
         Task::DemoteCluster(task) => command::standby_cluster::demote(&client, task),
+        Task::ForgetPeer(task) => command::standby_cluster::forget_peer(&client, task),
         Task::Members(task) => command::members::list::members(&client, task),
         Task::Arbiter(task) => command::members::list::arbiter(&client, task),
         Task::Token(task) => command::tokens::token(&client, task),

@@ -241,12 +241,19 @@ impl Plan {
 
     /// Returns true if both sites are set up and operated as the manual describes.
     pub(crate) fn has_peer(&self) -> bool {
-        self.standby && self.config["peer_cluster"].is_object()
+        self.standby && (self.names_peer() || self.config["slots"][PEER_SLOT].is_object())
     }
 
-    /// Names the other site as the peer, and declares its slot.
+    /// Returns true if `peer_cluster` is set. Otherwise this site must learn the other one.
+    pub(crate) fn names_peer(&self) -> bool {
+        self.config["peer_cluster"].is_object()
+    }
+
+    /// Declares the other site's slot. Half of the plans also name that site as the peer.
     pub(crate) fn add_peer(&mut self) {
-        self.config["peer_cluster"] = standby_section();
+        if self.seed.count_ones().is_multiple_of(2) {
+            self.config["peer_cluster"] = standby_section();
+        }
         self.config["slots"][PEER_SLOT] = json!({"type": "physical", "cluster_type": "primary"});
     }
 

@@ -82,7 +82,7 @@ def run_backup_job(sites: Sites) -> None:
 def rehearse(sites: Sites, ledger: Ledger) -> None:
     a, b = sites.a, sites.b
     steps = commands(STANDBY, "Rehearse the loss of a site")
-    remove_peer, disable_jobs, detach, show_command, keep_wal, promote, demote, free_wal, enable_jobs, name_peer = steps
+    remove_peer, disable_jobs, detach, show_command, keep_wal, promote, demote, free_wal, enable_jobs = steps
     sites.follow(a, remove_peer)
     for host in b.members:
         follow(host, disable_jobs)
@@ -106,7 +106,6 @@ def rehearse(sites: Sites, ledger: Ledger) -> None:
     sites.follow(b, ARCHIVE)
     for host in b.members:
         follow(host, enable_jobs)
-    sites.follow(a, name_peer)
     assert timeline not in sites.archived_timelines(), "the archive has the timeline of the rehearsal"
 
 

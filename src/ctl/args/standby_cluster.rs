@@ -1,4 +1,4 @@
-//! Arguments of `promote-cluster` and `demote-cluster`, which swap the roles of two sites.
+//! Arguments of the commands for two sites: `promote-cluster`, `demote-cluster` and `forget-peer`.
 use clap::Args;
 
 #[derive(Args, Debug)]
@@ -9,7 +9,8 @@ pub struct PromoteCluster {
     /// token's position is replayed
     #[arg(long)]
     pub token: Option<String>,
-    /// Promote even if the remote primary accepts, or might accept, writes
+    /// Promote even if the remote primary accepts, or might accept, writes, as for a rehearsal or a
+    /// clone; such a promotion never stops the other site
     #[arg(long)]
     pub even_if_remote_writes: bool,
     /// How long to wait for the result, in seconds or with a unit; default: until no long step has
@@ -50,4 +51,10 @@ pub struct DemoteCluster {
     /// Do not ask for confirmation
     #[arg(long)]
     pub force: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct ForgetPeer {
+    /// Any host of the other site, as HOST or HOST:PORT
+    pub host: String,
 }

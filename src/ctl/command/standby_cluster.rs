@@ -1,6 +1,6 @@
-//! `promote-cluster` and `demote-cluster`: swap the roles of two sites.
+//! `promote-cluster` and `demote-cluster`: swap the roles of two sites. `forget-peer` removes one.
 //!
-//! Both commands wait for the outcome until a timeout. On timeout they report what the cluster is
+//! The first two wait for the outcome until a timeout. On timeout they report what the cluster is
 //! waiting for, and the request remains active. A promotion that is held fails immediately.
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use jiff::ZonedDateTime;
 use serde_json::{Value, json};
 
-use crate::ctl::args::{DemoteCluster, PromoteCluster};
+use crate::ctl::args::{DemoteCluster, ForgetPeer, PromoteCluster};
 use crate::ctl::client::{Client, Response, listing};
 use crate::ctl::render::table::line;
 use crate::ctl::select::{self, Member};
@@ -55,10 +55,10 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     if let Some(found) = diagnosis.filter(|it| it.cause == Cause::Diverged) {
         line(&format!("Warning: {}", loss_warning(&now.name, &found.description)));
     }
+    if task.even_if_remote_writes {
+        line("This promotion does not stop the other site, so both can accept writes.");
+    }
     if !task.force {
-        if task.even_if_remote_writes {
-            line("If the remote primary still accepts writes, both clusters will accept writes.");
-        }
         let question = format!("Are you sure you want to promote {scope} cluster?");
         prompt::confirm_or_fail(&question, "Aborted cluster promotion")?;
     }
@@ -187,6 +187,14 @@ fn request_check(
         Response { code: 400, .. } => send(&plain),
         response => Ok(response),
     }
+}
+
+pub fn forget_peer(client: &Client, task: &ForgetPeer) -> Outcome {
+    let answer = client.change("POST", "/forget-peer", Some(&json!({"host": task.host})))?;
+    let text = answer.body.trim().to_owned();
+    check_accepted(answer)?;
+    line(&text);
+    Ok(())
 }
 
 /// Has a member check that the other site could take over, and returns what the member found.

@@ -11,6 +11,7 @@ use surus_pure::cluster::failover::cause::Cause;
 use surus_pure::cluster::failover::phases::LeaderChange;
 use surus_pure::cluster::failover::previous::follows_planned_end;
 use surus_pure::cluster::state::command::Command;
+use surus_pure::cluster::state::peers;
 use surus_pure::cluster::state::{ClusterState, Decision, FailoverRequest, Purpose, Sync};
 use surus_pure::consensus::event::ConsensusEvent;
 use surus_pure::stored::lease_reason::Reason;
@@ -122,6 +123,8 @@ impl Batch<'_> {
                 warning(format!("the operator declared primary {} down", self.winner(*epoch)?))
             }
             EndPause { .. } => info("the pause has ended; automatic failover is enabled"),
+            Peers(change @ peers::Change::TakenOver(_)) => warning(change.to_string()),
+            Peers(change) => info(change.to_string()),
             PromoteCluster { .. } => info("promotion of this standby cluster was requested"),
             LeaveStandby { .. } => info("this cluster is now a primary cluster"),
             Demoted { shutdown, .. } if shutdown.timeline == 0 => {

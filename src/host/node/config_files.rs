@@ -22,6 +22,7 @@ use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use sources::RoleSettings;
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical;
+use surus_pure::cluster::standby_cluster::site_record;
 use surus_pure::cluster::sync::first_standbys::NewPrimary;
 use surus_pure::cluster::sync::names_before_promotion;
 use surus_pure::config::dynamic::default_ttl::first_settings;
@@ -168,6 +169,8 @@ async fn files_in_role(
     omit_refused(&mut parameters, &verdict, &[Kind::Parameter]);
     record_rendered(context, &parameters, rendered.raised);
     parameters.extend(names);
+    // An empty record also overrides one that came with copied or restored files.
+    parameters.insert(site_record::PARAMETER.into(), context.site_record());
     suspend_archiving(server, &mut parameters)?;
     let inputs = sources::Inputs { settings: &settings, control: &control, verdict: &verdict };
     let RoleSettings { mut recovery, configured, defaults: role_defaults, target } = match standby {

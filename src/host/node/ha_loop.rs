@@ -211,14 +211,19 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     // During bootstrap the configuration is left unchanged. It is applied afterwards.
     let is_applied = context.seen.borrow().versions.applied == version;
     let is_applied = is_applied && !logical::synchronization::is_worker_missing(context);
+    let is_applied = is_applied && !context.is_site_record_outdated();
     if is_applied && !config_files::former_archive_is_obsolete(context)
         || context.is_bootstrapping()
         || keeps_files(context)
     {
         return;
     }
+    let site_record = context.site_record();
     match config_files::try_apply_configuration(context, false).await {
-        Ok(true) => context.record_applied_version(version),
+        Ok(true) => {
+            context.record_applied_version(version);
+            context.record_published(site_record);
+        }
         // The next housekeeping pass retries.
         Ok(false) => return,
         Err(problem) => {

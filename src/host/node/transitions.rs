@@ -84,6 +84,9 @@ fn log_role_change(context: &NodeContext, from: State, to: State) {
         }
         (State::Promoting, State::Leading) => tracing::info!("promoted this node to primary"),
         (_, State::SwitchingOver) => tracing::info!("starting the switchover"),
+        (_, State::Yielding) => {
+            tracing::error!("stopping the primary, because the other site has taken over");
+        }
         (_, State::SteppingDown) => tracing::info!("demoting this cluster to a standby cluster"),
         (_, State::Rebuilding) => tracing::info!("reinitializing this replica"),
         _ => {}

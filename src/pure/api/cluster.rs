@@ -241,6 +241,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),
         standby: standby_cluster::remote(snapshot),
+        peers: cluster.known_peers().iter().map(|it| Vec::from_iter(it.hosts.clone())).collect(),
         initialize_failure: cluster.failed_creation().cloned().map(|it| FailedBootstrap {
             node: it.node,
             reason: it.reason,

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use serde_json::{Map, Value, json};
 
 use super::Answer;
-use super::admin::fields::flag;
+use super::admin::fields::{check_keys, flag};
 use super::bodies::cluster::{Remote, RemoteAnswer};
 use super::snapshot::Snapshot;
 use crate::cluster::consistency::Contradiction;
@@ -13,7 +13,9 @@ use crate::cluster::standby_cluster::activity::check_promotion;
 use crate::cluster::standby_cluster::handover::Token;
 use crate::cluster::standby_cluster::hold;
 use crate::cluster::standby_cluster::remote::{RemoteRelation, relation};
-use crate::cluster::state::PromotionOrder;
+use crate::cluster::state::peers::{Change, Peer};
+use crate::cluster::state::{ClusterState, PromotionOrder};
+use crate::config::HostPort;
 use crate::postgres::wal::lsn::Lsn;
 
 /// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
@@ -170,4 +172,28 @@ pub fn parse_promotion_request(
     let key = "even_if_remote_writes";
     let even_if_remote_writes = flag(body.get(key), key)?.unwrap_or(false);
     Ok(PromotionOrder { token, even_if_remote_writes })
+}
+
+/// Parses the body of `POST /forget-peer`. Returns the change, and the text of the response.
+pub fn parse_forgetting(
+    cluster: &ClusterState,
+    body: &Map<String, Value>,
+) -> Result<(Change, String), Answer> {
+    check_keys(body, &["host"])?;
+    let Some(wanted) = body.get("host").and_then(Value::as_str) else {
+        return Err(Answer::new(400, "host must name a host of the other site"));
+    };
+    let is_named =
+        |at: HostPort| HostPort::parse(wanted, at.port).is_ok_and(|named| named.is_same(&at));
+    let has_host = |peer: &&Peer| peer.hosts.iter().filter_map(|at| at.parse().ok()).any(is_named);
+    let list =
+        |peers: &[&Peer]| Vec::from_iter(peers.iter().map(ToString::to_string)).join(" and ");
+    let known = Vec::from_iter(cluster.known_peers());
+    let found: Vec<&Peer> = known.iter().copied().filter(has_host).collect();
+    if found.is_empty() {
+        let known = if known.is_empty() { "none".into() } else { list(&known) };
+        return Err(Answer::new(404, format!("no peer has the host {wanted}; peers: {known}")));
+    }
+    let text = format!("forgot the site at {}", list(&found));
+    Ok((Change::Forget(found.iter().map(|peer| peer.id).collect()), text))
 }

@@ -6,6 +6,7 @@ mod data_directory;
 mod derived;
 pub mod failure;
 pub mod outage;
+pub mod peer_poll;
 pub mod poll_sequence;
 pub(super) mod pooler;
 pub mod promotion_hold;
@@ -459,6 +460,10 @@ pub struct RemoteFacts {
     /// [`SLOT_BUSY_POLLS`](crate::cluster::standby_cluster::remote::SLOT_BUSY_POLLS) once that is confirmed.
     #[serde(default)]
     pub slot_busy_looks: u8,
+    /// In a primary cluster, the polls of the learned peers. The other fields then describe
+    /// `peer_cluster`, and have their defaults if that is not set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub peers: Vec<peer_poll::PeerPoll>,
 }
 
 #[cfg(test)]

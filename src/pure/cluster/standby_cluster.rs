@@ -16,8 +16,11 @@ pub mod relay;
 pub mod remote;
 pub mod remote_slot;
 pub mod repair;
+pub mod site_record;
 pub mod slot_holder;
 pub mod standby_poll;
+pub mod survey;
+pub mod takeover;
 pub mod unused_slots;
 
 use serde_json::{Value, json};
@@ -111,6 +114,10 @@ impl ClusterState {
             return Outcome::refused("the configuration has changed since the remote was checked");
         }
         self.with_lease(epoch, |s| {
+            // A repeated entry finds no standby record, and must not replace the promotion.
+            if let Some(followed) = on.filter(|on| *on > 0 && s.standby.is_some()) {
+                s.record_promotion(index, followed);
+            }
             s.standby = None;
             s.handover = None;
             s.status = Status::default();

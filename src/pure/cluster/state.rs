@@ -17,6 +17,7 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::shared::Shared;
 use events::Event;
 use lease_end::LeaseEnd;
+use peers::Peers;
 use rollout::RollingRestart;
 
 pub mod apply;
@@ -30,6 +31,7 @@ mod leadership;
 pub mod lease_end;
 mod member;
 pub mod nesting;
+pub mod peers;
 pub(crate) mod rollout;
 pub(crate) mod size_limits;
 
@@ -131,6 +133,8 @@ pub struct ClusterState {
     pub cutover_history: Option<Shared<Vec<PastSwitch>>>,
     /// The last end of a lease that was recorded.
     pub lease_end: Option<Shared<LeaseEnd>>,
+    /// The other sites. `None` until this cluster learns the first one.
+    pub peers: Option<Box<Peers>>,
     /// The defaults of the replication mode. `None` until every member runs 0.11.0.
     pub safe_defaults: Option<SafeDefaults>,
 }

@@ -26,7 +26,7 @@ use super::parse::reader::Section;
 use super::parse::tree::{self, Node};
 use super::parse::unknown_keys;
 use super::section::postgresql_parse;
-use super::value::scalar::setting_text;
+use super::value::scalar::{parse_bool, setting_text};
 use super::{CrossSite, Dynamic, HISTORY_MAX, StandbyCluster, SynchronousMode};
 use crate::postgres::slot::slot_name;
 use safe_defaults::SafeDefaults;
@@ -62,7 +62,12 @@ impl Dynamic {
         let source = Arc::from("dynamic configuration");
         let section =
             Node::from_value(&json!({"peer_cluster": value.get("peer_cluster")?}), &source);
-        read_peer(&Section::at(&section, "", &Report::default()).child("peer_cluster"))
+        read_peer(&Section::at(&section, "", &Report::default()))
+    }
+
+    /// Returns true if `peer_cluster` is false.
+    pub(crate) fn disables_peers(value: &Value) -> bool {
+        value.get("peer_cluster").and_then(parse_bool) == Some(false)
     }
 
     /// Returns the values that [`Dynamic::from_value`] ignores or replaces.
@@ -94,7 +99,7 @@ fn parse(
     let mut dynamic = read(&top, &findings);
     safe_defaults::read(&top, defaults, &mut dynamic);
     // Only the faults of this section are needed here. See `Dynamic::peer_cluster_in`.
-    read_peer(&top.child("peer_cluster"));
+    read_peer(&top);
     parameters::check(&top.child("postgresql"), &findings);
     fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
@@ -239,7 +244,11 @@ fn standby_cluster(top: &Section) -> Option<StandbyCluster> {
     })
 }
 
-fn read_peer(section: &Section) -> Option<StandbyCluster> {
+fn read_peer(top: &Section) -> Option<StandbyCluster> {
+    if parse_bool(&top.get("peer_cluster")?.value()) == Some(false) {
+        return None;
+    }
+    let section = &top.child("peer_cluster");
     warn_unknown_keys(section, "peer_cluster");
     let (host, port) = (section.text("host").filter(|host| !host.is_empty()), port(section));
     if host.is_none() && !section.entries().is_empty() {

@@ -25,6 +25,7 @@ pub(crate) enum Kind {
         min: i64,
     },
     Object,
+    ObjectOrFalse,
     Strings,
     HbaRules,
     CallbacksMode,
@@ -129,7 +130,7 @@ dynamic! {
     "ignore_slots" => IgnoreSlots;
     "standby_cluster" => Object;
     "postgresql" => Object;
-    "peer_cluster" => Object;
+    "peer_cluster" => ObjectOrFalse;
     "primary_suspend_timeout" => Seconds { min: 0, default: 30 };
 }
 

@@ -199,6 +199,7 @@ impl fmt::Display for Summary<'_> {
             SetDefaults { defaults } => write!(f, "unless they are set, {defaults}"),
             Rollout { change } => write!(f, "rolling restart: {change}"),
             Cutover(change) => write!(f, "cutover: {change}"),
+            Peers(change) => change.fmt(f),
             EndLease { command, .. } => Summary(command).fmt(f),
             PromoteCluster { order } => promotion(f, order),
             LeaveStandby { .. } => f.write_str("this cluster is now a primary cluster"),

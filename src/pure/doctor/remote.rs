@@ -1,11 +1,13 @@
-//! Findings about the other site: the remote of a standby cluster, or `peer_cluster`.
+//! Findings about the other site: the remote of a standby cluster, or a peer.
 use super::{Finding, critical, warning};
 use crate::api::snapshot::Snapshot;
 use crate::api::standby_cluster::leader;
 use crate::cluster::facts::Facts;
-use crate::cluster::standby_cluster::peer::demotion_command;
+use crate::cluster::facts::peer_poll::PeerPoll;
+use crate::cluster::standby_cluster::peer::{demotion_command, section_for};
 use crate::cluster::standby_cluster::remote::RemoteRelation;
 use crate::cluster::standby_cluster::{hold, is_handing_over};
+use crate::config::StandbyCluster;
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     held_promotion(snapshot).into_iter().chain(poll_findings(snapshot)).collect()
@@ -23,7 +25,9 @@ fn held_promotion(snapshot: &Snapshot) -> Option<Finding> {
 fn poll_findings(snapshot: &Snapshot) -> Vec<Finding> {
     let Some(leader) = leader(snapshot) else { return Vec::new() };
     if !snapshot.in_standby_cluster() {
-        return Vec::from_iter(peer(snapshot, leader));
+        let polls = leader.remote.iter().flat_map(|remote| &remote.peers);
+        let learned = polls.filter_map(|poll| learned_peer(snapshot, leader, poll));
+        return peer(snapshot, leader).map_or_else(|| learned.collect(), |found| vec![found]);
     }
     let Some(poll) = leader.remote.as_deref() else { return Vec::new() };
     let has_host = snapshot.dynamic.standby_cluster.as_ref().is_some_and(|it| it.host.is_some());
@@ -58,18 +62,45 @@ fn remedy_without_primary(snapshot: &Snapshot, leader: &Facts) -> &'static str {
     }
 }
 
+fn two_primaries(host: &str, peer: &StandbyCluster) -> Finding {
+    let text = format!("both this cluster and the other site, {host}, accept writes");
+    let remedy = format!(
+        "keep clients on one site, and demote the other site, whose own commits are then \
+         discarded; to demote this site, run {}",
+        demotion_command(peer)
+    );
+    critical("two_primary_sites", text, remedy)
+}
+
+/// Returns the finding about a learned peer. Its writes are expected in a rehearsal.
+fn learned_peer(snapshot: &Snapshot, leader: &Facts, poll: &PeerPoll) -> Option<Finding> {
+    let cluster = &snapshot.view.cluster;
+    let peer = cluster.known_peers().iter().find(|peer| peer.id == poll.id)?;
+    let forget = format!("`surus ctl forget-peer {}`", peer.hosts.first()?);
+    if let Some(problem) = &poll.problem {
+        let text = format!("could not check whether the other site has taken over: {problem}");
+        let remedy = format!(
+            "check that site, and that its pg_hba rules admit this site's replication user; if \
+             it was removed, run {forget}"
+        );
+        return Some(warning("peer_cluster", text, remedy));
+    }
+    let host = poll.primary.as_deref().filter(|_| leader.is_writable())?;
+    let took_over = cluster.promotion().is_some_and(|it| it.takes_over_from.contains(&peer.id));
+    if took_over || poll.takeover.is_some() {
+        return Some(two_primaries(host, &section_for(peer)));
+    }
+    let text = format!("the other site, {host}, also accepts writes, as in a rehearsal");
+    let remedy = format!("demote the site that rehearses; if one is a clone, run {forget}");
+    Some(warning("peer_cluster", text, remedy))
+}
+
 fn peer(snapshot: &Snapshot, leader: &Facts) -> Option<Finding> {
     let cluster = &snapshot.view.cluster;
     let (peer, poll) = (cluster.peer()?, cluster.peer_poll(leader)?);
     if cluster.has_other_primary(poll) && leader.is_writable() {
         let host = poll.answered_by.as_deref().unwrap_or_default();
-        let text = format!("both this cluster and the other site, {host}, accept writes");
-        let remedy = format!(
-            "keep clients on one site, and demote the other site, whose own commits are then \
-             discarded; to demote this site, run {}",
-            demotion_command(&peer)
-        );
-        return Some(critical("two_primary_sites", text, remedy));
+        return Some(two_primaries(host, &peer));
     }
     let reason = match poll.relation(cluster.system_identifier()) {
         RemoteRelation::Same => return None,

@@ -157,7 +157,9 @@ pub fn id_of(input: &FlowInput) -> &'static str {
         FlowInput::ReplicaBuild { .. } => ReplicaBuild::ID,
         FlowInput::Rejoin { .. } => Rejoin::ID,
         FlowInput::Promote { .. } => Promote::ID,
-        FlowInput::Demote { .. } | FlowInput::StepDown { .. } => Demote::ID,
+        FlowInput::Demote { .. } | FlowInput::Yield { .. } | FlowInput::StepDown { .. } => {
+            Demote::ID
+        }
         FlowInput::Switchover { .. } => Switchover::ID,
         FlowInput::Restart { .. } => Restart::ID,
         FlowInput::StandbyLeader { .. } => StandbyLeader::ID,
@@ -226,6 +228,10 @@ pub fn start(
             let is_planned = mode == StopMode::Fast && release.is_some();
             let drain = local.drain.filter(|_| is_planned).map(Drain::optional);
             any::start(Demote { drain, ..Demote::new(mode, release, local.fast_stop_ms) }, journal)
+        }
+        FlowInput::Yield { release } => {
+            let stop = Demote::new(StopMode::Fast, Some(release), local.fast_stop_ms);
+            any::start(Demote { is_urgent: true, ..stop }, journal)
         }
         FlowInput::StepDown { epoch } => {
             let stop = Demote::new(StopMode::Fast, None, local.fast_stop_ms);

@@ -34,12 +34,23 @@ pub struct Demote {
     /// How to drain the poolers before the shutdown, or `None` if there is nothing to drain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drain: Option<Drain>,
+    /// Whether the server must not accept writes during a preceding checkpoint.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_urgent: bool,
 }
 
 impl Demote {
     /// Creates a flow that stops a primary or a standby without changing the role of the cluster.
     pub fn new(mode: StopMode, release: Option<Release>, stop_ms: Millis) -> Demote {
-        Demote { mode, release, shutdown: None, hands_over: None, stop_ms, drain: None }
+        Demote {
+            mode,
+            release,
+            shutdown: None,
+            hands_over: None,
+            stop_ms,
+            drain: None,
+            is_urgent: false,
+        }
     }
 }
 
@@ -50,7 +61,7 @@ pub enum Event {}
 impl Implementation<Names, Input<Demote>> for Demote {
     fn allows(&self, guard: Guard, _input: &Input<Self>) -> bool {
         match guard {
-            Guard::IsPlanned => self.mode == StopMode::Fast,
+            Guard::IsPlanned => self.mode == StopMode::Fast && !self.is_urgent,
             Guard::HasPoolers => self.drain.is_some(),
             Guard::GivesLeaseBack => self.release.is_some(),
             Guard::HandsClusterOver => self.hands_over.is_some(),
@@ -146,6 +157,7 @@ mod tests {
                 State::Stopping,
                 State::Demoted,
             ),
+            (Demote { is_urgent: true, ..plain.clone() }, State::Stopping, State::Demoted),
             (Demote { release, ..plain.clone() }, State::WritingBuffers, State::Releasing),
             (Demote { hands_over: Some(4), ..plain }, State::Checkpointing, State::Shipping),
         ] {

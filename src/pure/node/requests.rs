@@ -36,7 +36,7 @@ pub fn clear_after_transition(requests: &mut Requests, from: State, to: State) {
 /// restart was requested for another role, and would interrupt the clients of a new primary.
 fn supersedes_restart(from: State, to: State) -> bool {
     use State::*;
-    let gives_way = matches!(to, ReleasingLease | FailingOver | SwitchingOver);
+    let gives_way = matches!(to, ReleasingLease | FailingOver | SwitchingOver | Yielding);
     from != to && (gives_way || matches!(to, Promoting | Demoting | ShuttingDown))
 }
 

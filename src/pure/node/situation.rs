@@ -206,6 +206,9 @@ pub struct StandbyStatus {
     pub may_be_promoted: bool,
     /// Whether `standby_cluster` was removed before this cluster ever followed the remote.
     pub never_followed: bool,
+    /// Whether another site has taken over from this primary cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_taken_over: bool,
     /// The progress of a former primary cluster that is becoming a standby cluster.
     pub demotion: Demotion,
 }

@@ -15,9 +15,11 @@ pub fn phase(state: State) -> Phase {
         State::Restarting => Phase::Restarting,
         State::Recovering => Phase::Recovering,
         State::Promoting | State::Withdrawing | State::ReturningLease => Phase::Promoting,
-        State::Demoting | State::ReleasingLease | State::FailingOver | State::SwitchingOver => {
-            Phase::Demoting
-        }
+        State::Demoting
+        | State::ReleasingLease
+        | State::FailingOver
+        | State::Yielding
+        | State::SwitchingOver => Phase::Demoting,
         State::AwaitingLeader | State::Rejoining => Phase::Rejoining,
         State::Leading => Phase::Leading,
         State::StandbyLeading => Phase::LeadingStandby,

@@ -58,6 +58,7 @@ impl Standing {
                 | State::ReleasingLease
                 | State::FailingOver
                 | State::SteppingDown
+                | State::Yielding
                 | State::Rebuilding,
             ) => true,
             // These flows may serve clients for a long time before they stop the server.

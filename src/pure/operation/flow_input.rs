@@ -86,6 +86,11 @@ pub enum FlowInput {
         /// The remote to follow.
         remote: Remote,
     },
+    /// Shuts down a primary cleanly and without a preparation, because another site has taken over.
+    Yield {
+        /// The lease to release afterwards.
+        release: Release,
+    },
     /// Stops a leader whose cluster is becoming a standby cluster.
     StepDown {
         /// The epoch of the leader's lease.

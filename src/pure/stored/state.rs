@@ -20,6 +20,7 @@ use crate::cluster::membership::tokens::IssuedToken;
 use crate::cluster::standby_cluster::handover::Token;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::lease_end::LeaseEnd;
+use crate::cluster::state::peers::Peers;
 use crate::cluster::state::rollout::RollingRestart;
 use crate::cluster::state::{
     ClusterState, Decision, FailoverRequest, Failsafe, HistoryRow, Initialize, InitializeFailure,
@@ -138,6 +139,8 @@ encoding! {
         rollout: Option<Box<RollingRestart>>,
         #[serde(default, skip_serializing_if = "is_default")]
         safe_defaults: Option<SafeDefaults>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        peers: Option<Box<Peers>>,
     }
 }
 

@@ -14,7 +14,8 @@ use crate::cluster::RaftId;
 use crate::cluster::facts::candidacy::is_deadlocked;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible};
-use crate::cluster::standby_cluster::peer::demotion_command;
+use crate::cluster::standby_cluster::peer::{demotion_command, section_for};
+use crate::cluster::state::peers::Takeover;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
 
@@ -215,7 +216,9 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
     let superseded = contest.candidates.iter().filter_map(|it| it.fresh);
     let peer =
         cluster.peer().filter(|_| superseded.clone().any(|it| cluster.is_superseded_for(it)));
+    let stopped = cluster.takeover().map(|takeover| taken_over(cluster, takeover, &contest));
     let (description, remedy) = match (contest.first_choice(), waiting) {
+        _ if stopped.is_some() => stopped.unwrap_or_default(),
         _ if peer.is_some() => other_site_writes(&peer.unwrap_or_default()),
         _ if !cluster.may_grant() => {
             let forced = forced.map(|command| format!(", or {command}")).unwrap_or_default();
@@ -233,6 +236,18 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
             .and_then(|it| if it.cause == Cause::Silent { previous?.error } else { it.error }),
         ..Outage::new(OutageKind::NoLease, description, remedy)
     }
+}
+
+fn taken_over(cluster: &ClusterState, takeover: Takeover, contest: &Contest) -> (String, String) {
+    let peer = cluster.known_peers().iter().find(|peer| peer.id == takeover.by).map(section_for);
+    let follow = cluster.peer().or(peer).as_ref().map(demotion_command);
+    let remedy = format!(
+        "follow it with {}, which discards the commits that it lacks, or resume this site with \
+         `surus ctl failover --candidate {}`",
+        follow.as_deref().unwrap_or("`surus ctl demote-cluster`"),
+        contest.best_on_request().unwrap_or("NAME")
+    );
+    (cluster.describe_takeover(takeover), remedy)
 }
 
 fn other_site_writes(peer: &StandbyCluster) -> (String, String) {

@@ -42,6 +42,7 @@ pub fn check(world: &mut World) {
     let finding = silent_standby::stays_synchronous(world);
     world.checks.record("I-QC", finding);
     let finding = second_site::overdue(world).or_else(|| second_site::leftover_slot(world));
+    let finding = finding.or_else(|| second_site::wrong_response_to_takeover(world));
     world.checks.record("P11", finding);
     let finding = bounded_cost::excessive_cost(world);
     world.checks.record("P12", finding);

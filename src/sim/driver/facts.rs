@@ -190,10 +190,10 @@ pub fn walsenders(postgres: &Postgres, ctx: &Context) -> Vec<Walsender> {
 }
 
 /// Returns the facts about the other site, which a standby leader publishes while its lease is
-/// valid. A member of a primary cluster publishes its last poll of `peer_cluster`.
+/// valid. A member of a primary cluster publishes its last polls of the peers.
 pub fn of_remote(host: &Host, remote: &RemoteSite, ctx: &Context) -> Option<RemoteFacts> {
     let Daemon { core, peer, .. } = host.daemon.as_ref()?;
-    let Some(section) = &core.dynamic().standby_cluster else { return peer.poll.clone() };
+    let Some(section) = &core.dynamic().standby_cluster else { return peer.report() };
     let lease = core.cluster().lease.as_ref().filter(|lease| lease.purpose == Purpose::Lead)?;
     core.live_lease(host.local(ctx)).filter(|(epoch, _)| *epoch == lease.epoch)?;
     if ctx.remote_hosts.leader().is_some() {

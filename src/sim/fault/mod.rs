@@ -92,7 +92,7 @@ pub enum Fault {
     SectionSlips { ms: Millis },
     /// Ends `section_slips`.
     SectionBack,
-    /// The sites swap roles. A `peer_cluster` also takes over if this site is lost meanwhile.
+    /// The sites swap roles. A peer also takes over if this site is lost meanwhile.
     SitesChange { ms: Millis },
     /// The data directory is lost, and PostgreSQL dies.
     ///
@@ -196,6 +196,10 @@ pub enum Fault {
     PromoteCluster,
     /// The other site fails over and loses its last WAL records.
     RemoteFailover { lost_records: usize },
+    /// During `sites_change`, a peer is cut off and takes over.
+    TakeoverWithoutLink { ms: Millis },
+    /// A peer is promoted for a rehearsal.
+    RemoteRehearsal { ms: Millis },
 }
 
 impl Fault {
@@ -221,6 +225,8 @@ impl Fault {
                 | Fault::SectionSlips { .. }
                 | Fault::SitesChange { .. }
                 | Fault::BothSitesWrite
+                | Fault::TakeoverWithoutLink { .. }
+                | Fault::RemoteRehearsal { .. }
                 | Fault::PromoteCluster
         )
     }

@@ -159,6 +159,10 @@ impl Fault {
             }
             Fault::Isolate { target, ms } => format!("{target} is isolated for {ms} ms"),
             Fault::BothSitesWrite => "the other site is promoted by mistake".into(),
+            Fault::TakeoverWithoutLink { ms } => {
+                format!("the other site takes over, and is unreachable for {ms} ms")
+            }
+            Fault::RemoteRehearsal { ms } => format!("the other site rehearses for {ms} ms"),
             Fault::RemoteDown { ms } => format!("the other site is unreachable for {ms} ms"),
             Fault::RemoteBack => "the other site responds again".into(),
             Fault::RemoteFailover { lost_records } => {

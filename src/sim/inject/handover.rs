@@ -79,9 +79,9 @@ pub(super) fn proceed(world: &mut World) {
         RoleSwap::Leaving(until) => promote_this_site(world, until),
         RoleSwap::Away(FOREVER) if world.ctx.has_expectations() => {}
         RoleSwap::Away(_) if is_lost => {
-            world.remote.handover.takeover = Some(world.checks.epoch);
-            world.remote.handover.has_later_failover = false;
-            promote_other_site(world, "the other site is promoted, because this site is lost");
+            take_over(world, "the other site is promoted, because this site is lost");
+            // A named peer is promoted by force, so that only `peer_cluster` protects this site.
+            world.remote.handover.record.take_if(|_| world.ctx.plan.names_peer());
         }
         RoleSwap::Away(until)
             if world.ctx.now >= until && world.remote.handover.stream.is_some() =>
@@ -91,6 +91,29 @@ pub(super) fn proceed(world: &mut World) {
         RoleSwap::Away(_) => {}
         RoleSwap::Returning => hand_back(world),
     }
+}
+
+/// Promotes the other site without a handover. A site that has not learned it returns as a primary.
+fn take_over(world: &mut World, text: &str) {
+    world.remote.handover.takeover = Some(world.checks.epoch);
+    world.remote.handover.has_later_failover = false;
+    world.remote.by_mistake |= !world.ctx.plan.names_peer() && !second_site::is_learned(world);
+    promote_other_site(world, text);
+}
+
+/// Cuts the link for `ms`, and promotes the other site although this site is the primary. Returns
+/// false if that is not the current stage.
+pub(super) fn take_over_without_link(world: &mut World, ms: Millis) -> bool {
+    let is_away = matches!(world.remote.change, RoleSwap::Away(until) if until != FOREVER);
+    if !world.ctx.plan.has_peer() || !is_away || !world.remote.is_available() {
+        return false;
+    }
+    (world.remote.up, world.remote.by_mistake) = (false, true);
+    world.remote.handover.next_command_at = world.ctx.now + ms + NOTICES_MS;
+    world.checks.mistakes += 1;
+    world.client.protect_nothing();
+    take_over(world, "the other site is promoted, because it cannot reach this site");
+    true
 }
 
 /// Returns true if all hosts are without power, or if the others have no primary and no majority.
@@ -148,7 +171,7 @@ fn promote_this_site(world: &mut World, until: Millis) {
         send(world, Command::PromoteCluster { order });
     } else if let Some(primary) = world.hosts.iter().find(|host| world.may_commit(host)) {
         let finding = second_site::this_site_lacks_commits(world, primary);
-        world.checks.record("P11", finding);
+        world.checks.record("P11", finding.or_else(|| second_site::unrecorded_takeover(world)));
         enter(world, RoleSwap::Away(until), "this site has taken over");
     }
 }
@@ -179,7 +202,9 @@ fn hand_back(world: &mut World) {
 }
 
 fn promote_other_site(world: &mut World, text: &str) {
-    world.remote.promote(world.remote.wal.timeline() + 1, world.ctx.next_serial());
+    let (timeline, serial) = (world.remote.wal.timeline() + 1, world.ctx.next_serial());
+    world.remote.promote(timeline, serial);
+    world.remote.handover.record = Some((serial, timeline));
     enter(world, RoleSwap::None, text);
 }
 

@@ -92,6 +92,8 @@ pub(crate) fn apply(world: &mut World, fault: Fault) {
         | Fault::SectionSlips { .. }
         | Fault::SectionBack
         | Fault::SitesChange { .. }
+        | Fault::TakeoverWithoutLink { .. }
+        | Fault::RemoteRehearsal { .. }
         | Fault::BothSitesWrite => inject_site(world, fault),
         Fault::Switchover
         | Fault::Order { .. }
@@ -293,6 +295,10 @@ fn inject_site(world: &mut World, fault: Fault) {
         Fault::SectionBack if !world.ctx.story_has_ended() => operator::write_section(world),
         Fault::SitesChange { ms } => sites::swap_roles(world, ms),
         Fault::BothSitesWrite => sites::both_write(world),
+        Fault::TakeoverWithoutLink { ms } if handover::take_over_without_link(world, ms) => {
+            schedule(world, ms, Fault::RemoteBack);
+        }
+        Fault::RemoteRehearsal { ms } => world.remote.handover.rehearses_until = world.ctx.now + ms,
         _ => {}
     }
 }

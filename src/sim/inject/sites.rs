@@ -2,7 +2,7 @@
 //!
 //! In a role swap the operator removes the `standby_cluster` section and the other site follows
 //! this one, until the roles are reversed again. Every command is issued only once, because a late
-//! duplicate would contradict the next command. With `peer_cluster`, the operator uses the commands
+//! duplicate would contradict the next command. With a peer, the operator uses the commands
 //! of [`handover`] instead.
 use super::handover;
 use super::operator::{remove_section, write_section};
@@ -140,7 +140,7 @@ pub(super) fn promote_cluster(world: &mut World) {
         if world.remote.is_available() {
             return handover::begin(world, FOREVER);
         }
-        world.remote.change = RoleSwap::Away(FOREVER);
+        (world.remote.change, world.remote.handover.record) = (RoleSwap::Away(FOREVER), None);
     }
     world.remote.writable = false;
     handover::send(world, Command::PromoteCluster { order: PromotionOrder::default() });

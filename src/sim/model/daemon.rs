@@ -152,6 +152,8 @@ pub struct Daemon {
     /// The error of such a flow's write to the journal. The daemon exits after the current event.
     pub(crate) journal_error: Option<std::io::Error>,
     pub(crate) peer: PeerState,
+    /// The real time at which the daemon may propose the next change of the peers.
+    pub(crate) peer_proposal_at: Millis,
     pub(crate) preparation: StopPreparation,
     /// The background checkpoint. The visit of its work is the number of its run.
     pub(crate) checkpoint: Option<(Work, progress::Progress)>,
@@ -228,6 +230,7 @@ impl Daemon {
             side_transitions: Vec::new(),
             journal_error: None,
             peer: PeerState::default(),
+            peer_proposal_at: 0,
             preparation: StopPreparation::default(),
             checkpoint: None,
             rewind_retries: Retries::default(),

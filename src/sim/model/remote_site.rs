@@ -2,11 +2,17 @@
 use crate::postgres::data_directory::Cluster;
 use crate::postgres::wal::Wal;
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::standby_cluster::site_record::{SiteRecord, TookOver};
+use surus_pure::cluster::standby_cluster::survey::Answer;
+use surus_pure::cluster::state::peers::SiteId;
 use surus_pure::operation::Source;
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The pseudo node number of the other site, used as a server's upstream.
 pub const REMOTE: usize = usize::MAX;
+/// The IDs in the records of the two sites.
+pub(crate) const THIS_SITE: SiteId = 1;
+pub(crate) const OTHER_SITE: SiteId = 2;
 /// The number of records that the other site receives in one step while it follows.
 const STREAM_BATCH_RECORDS: usize = 60;
 /// The end of the last role swap of a run, after which this site remains the primary.
@@ -45,6 +51,11 @@ pub(crate) struct Handover {
     pub takeover: Option<u64>,
     /// Whether the operator has requested a failover in this site since the last takeover.
     pub has_later_failover: bool,
+    /// The number and the timeline of the other site's last takeover. It is still published after
+    /// that site's demotion, as by a server that has missed the demotion.
+    pub record: Option<(u64, u32)>,
+    /// The time until which the other site accepts test writes.
+    pub rehearses_until: Millis,
     /// The node from which the other site streams, and the end of the WAL that it has received.
     pub stream: Option<(usize, Lsn)>,
 }
@@ -90,6 +101,21 @@ impl RemoteSite {
     /// Returns true if the site is reachable and has not been replaced by a different cluster.
     pub fn is_available(&self) -> bool {
         self.up && !self.replaced
+    }
+
+    /// Returns the response to a request for the site's record. A cluster that has replaced the
+    /// site has taken over from its own source.
+    pub(crate) fn answer(&self, now: Millis) -> Result<Answer, String> {
+        let (id, from) = if self.replaced { (3, 4) } else { (OTHER_SITE, THIS_SITE) };
+        let record = if self.replaced { Some((1, u32::MAX)) } else { self.handover.record };
+        let took_over =
+            record.map(|(index, timeline)| TookOver { from: [from].into(), index, timeline });
+        let answer = Answer {
+            system_identifier: self.identity().to_string(),
+            accepts_writes: self.writable || now < self.handover.rehearses_until,
+            record: Some(SiteRecord { id, took_over, ..SiteRecord::default() }),
+        };
+        self.up.then_some(answer).ok_or_else(|| "the other site does not respond".into())
     }
 
     /// Returns true if `source` is the other site and the site is reachable.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use surus_pure::cluster::Millis;
+use surus_pure::config::HostPort;
 
 use super::{Plan, standby_section};
 use crate::engine::rng::Rng;
@@ -80,6 +81,13 @@ impl Plan {
             true => self.config["standby_cluster"].clone(),
             false => standby_section(),
         }
+    }
+
+    /// Returns the address of the other site, if it has a single host.
+    pub(crate) fn other_site_address(&self) -> Option<HostPort> {
+        let section = &self.config["standby_cluster"];
+        let port = section["port"].as_u64().map_or(Some(5432), |port| port.try_into().ok())?;
+        Some(HostPort { host: section["host"].as_str()?.into(), port })
     }
 
     /// Returns true for a standby cluster that has a restore_command.

@@ -221,7 +221,7 @@ impl Plan {
 
     /// Gives two in three standby clusters a peer, unless their section is removed by mistake. A
     /// third of those lose power during a role swap. One host may survive, and a failover may be in
-    /// progress.
+    /// progress. Another third meet a takeover without a link, or a rehearsal.
     fn pair_sites(&mut self) {
         let mut rng = Rng::new(self.seed ^ 0x9EE2_517E);
         let slips = self.faults.iter().any(|(_, it)| matches!(it, Fault::SectionSlips { .. }));
@@ -233,7 +233,13 @@ impl Plan {
             Fault::SitesChange { ms } => Some(at + rng.between(ms / 2, *ms)),
             _ => None,
         });
-        let Some(at) = swap.filter(|_| rng.below(3) == 0) else { return };
+        let Some(at) = swap else { return };
+        if rng.below(3) != 0 {
+            let ms = rng.between(500, 8_000);
+            let faults = [Fault::TakeoverWithoutLink { ms }, Fault::RemoteRehearsal { ms }];
+            self.faults.extend(faults.into_iter().nth(rng.below(4)).map(|fault| (at, fault)));
+            return;
+        }
         let survivor = rng.in_thousand(500).then(|| rng.below(self.nodes));
         let ms_min = if survivor.is_some() { 1_500 } else { 500 };
         for node in (0..self.nodes).filter(|node| survivor != Some(*node)) {

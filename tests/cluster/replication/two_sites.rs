@@ -185,11 +185,77 @@ fn sites_survive_handovers_lossy_failover_and_loss_of_site() {
     wait_follows(&b, &a);
 }
 
+fn peers(site: &Cluster) -> usize {
+    let body = http::get_json(&site.nodes[0].rest(), "/cluster").unwrap_or_default();
+    body["surus"]["peers"].as_array().map_or(0, Vec::len)
+}
+
+#[track_caller]
+fn wait_shows(site: &Cluster, command: &str, text: &str) {
+    wait_until(text, 60, || site.ctl(0, &[command]).1.contains(text));
+}
+
+/// Replaces the rules of `site`, which then admits the other site's replication user or not.
+fn admit_replication(site: &Cluster, method: &str) {
+    let rules = ["local all all trust", "host all all all trust"].map(String::from);
+    let rules = [&rules[..], &[format!("host replication all all {method}")]].concat();
+    let change = json!({"postgresql": {"pg_hba": rules}}).to_string();
+    assert_eq!(http::patch(&site.nodes[0].rest(), "/config", &change).map(|it| it.0), Some(200));
+}
+
+#[test]
+fn learned_site_stops_its_source_only_by_a_takeover() {
+    let (Some(mut a), Some(mut b)) = (plan(5, 1), plan(6, 1)) else { return };
+    set_up(&mut a, &mut b, |_| json!({}));
+    wait_until("the sites to learn each other", 30, || (peers(&a), peers(&b)) == (1, 1));
+
+    assert_eq!(a.nodes[0].stop(30), Some(0));
+    succeeds(manual(&b, "promote-cluster --even-if-remote-writes", &[]));
+    start(&mut a);
+    wait_shows(&a, "doctor", "as in a rehearsal");
+    insert(&a, -2);
+    succeeds(demote(&b, &a, "site_b"));
+    wait_follows(&b, &a);
+
+    // The record of the first handover must not stop site A after the second.
+    hand_over(&a, &b, "site_a");
+    wait_follows(&a, &b);
+    hand_over(&b, &a, "site_b");
+    wait_follows(&b, &a);
+
+    a.nodes[0].kill();
+    succeeds(manual(&b, "promote-cluster --force", &[]));
+    admit_replication(&b, "reject");
+    wait_shows(&b, "doctor", "could not check whether the other site");
+    start(&mut a);
+    wait_shows(&a, "doctor", "could not check whether the other site");
+    a.wait_settled(60);
+    insert(&a, -3);
+    admit_replication(&b, "trust");
+    wait_shows(&a, "list", "has taken over");
+
+    // The stop is stored, so it outlasts a restart without the other site.
+    assert_eq!([b.nodes[0].stop(30), a.nodes[0].stop(30)], [Some(0); 2]);
+    start(&mut a);
+    let name = a.nodes[0].name.clone();
+    wait_shows(&a, "list", &format!("failover --candidate {name}"));
+    assert_eq!(a.writable(), None);
+    start(&mut b);
+    succeeds(a.ctl(0, &["failover", "--candidate", &name, "--force"]));
+    wait_shows(&a, "doctor", "both this cluster and");
+    insert(&a, -4);
+    assert!(a.nodes[0].sql("SELECT 1 FROM acked WHERE id = -3").is_some());
+
+    assert_eq!(a.ctl(0, &["forget-peer", "127.0.9.9"]).0, 1);
+    succeeds(a.ctl(0, &["forget-peer", &b.address(0).host]));
+    wait_until("the peer to be forgotten", 10, || peers(&a) == 0);
+}
+
 /// Both sites begin timeline 2 at the same LSN, so their history files are equal.
 #[test]
 fn site_with_twin_timeline_is_copied_once_and_can_take_over_again() {
     let (Some(mut a), Some(mut b)) = (plan(3, 2), plan(4, 1)) else { return };
-    set_up(&mut a, &mut b, |_| json!({}));
+    set_up(&mut a, &mut b, |_| json!({"peer_cluster": false}));
     let first = a.leader();
     assert_eq!([1 - first, first].map(|k| a.nodes[k].stop(30)), [Some(0); 2]);
     succeeds(manual(&b, "promote-cluster --force", &[]));

@@ -1,17 +1,23 @@
-//! Polls `peer_cluster`, and keeps a returning site from starting a second primary. The rules are
+//! Polls the other sites, and keeps a returning site from starting a second primary. The rules are
 //! in [`surus_pure::cluster::standby_cluster::peer`].
+use std::cell::RefMut;
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
+use crate::node::standby_cluster::peer_exchange::{announce, announcements, store, survey};
 use crate::node::standby_cluster::remote_choice::{choose, unlisted};
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
+use surus_pure::backoff::{Backoff, Limits};
 use surus_pure::cluster::standby_cluster::activity::Search;
-use surus_pure::cluster::standby_cluster::peer::{demotion_command, suggests_unlisted_primary};
+use surus_pure::cluster::standby_cluster::peer::{
+    PeerState, demotion_command, suggests_unlisted_primary,
+};
+use surus_pure::cluster::standby_cluster::survey::Survey;
 use surus_pure::config::StandbyCluster;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 
 /// The longest time by which an unreachable peer delays the start of a primary.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -21,12 +27,17 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The number of intervals between the leader's polls.
 const LEADER_INTERVALS: u32 = 5;
+/// The delays after finding a source without a record, which logs an error for each attempt, and
+/// after a failed announcement.
+const RETRY: Limits = Limits { first_ms: 10_000, longest_ms: 300_000 };
 
-/// Polls the peer while this node is the leader or awaits one.
+/// Polls the other sites while this node is the leader or awaits one.
 #[derive(Default)]
 pub(crate) struct PeerMonitor {
     /// The number of rounds until the next poll.
     skipped: u32,
+    without_record: Backoff,
+    announcement: Backoff,
 }
 
 impl Task for PeerMonitor {
@@ -39,24 +50,92 @@ impl Task for PeerMonitor {
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         observe_members(context);
-        let (awaits_leader, view) = (context.seen.borrow().peer.awaits_leader(), context.view());
-        let peer = context.seen.borrow().peer.watched(&view.cluster, view.lease.held);
-        match peer {
-            Some(_) if self.skipped > 0 && !awaits_leader => self.skipped -= 1,
-            Some(peer) => {
-                poll(context, &peer).await;
-                self.skipped = if awaits_leader { 0 } else { LEADER_INTERVALS - 1 };
-            }
-            None => (context.seen.borrow_mut().peer.poll, self.skipped) = (None, 0),
+        let announced = announcements(context);
+        self.skipped = if announced.is_empty() { self.skipped } else { 0 };
+        store(context, announced).await;
+        publish(context);
+        let view = context.view();
+        let (cluster, holds_lease) = (&view.cluster, view.lease.held);
+        state(context).discard_unwatched(cluster, holds_lease);
+        let peer = state(context).watched(cluster, holds_lease);
+        let surveys = state(context).surveys(cluster, holds_lease);
+        let is_returning = state(context).awaits_leader() && cluster.standby.is_none();
+        if is_returning || peer.is_none() && !surveys {
+            self.skipped = 0;
+        } else if self.skipped > 0 {
+            self.skipped -= 1;
+            return Ok(());
+        } else {
+            self.skipped = LEADER_INTERVALS - 1;
         }
-        Ok(())
+        let is_due = self.without_record.is_due(clock::now(), context.backoff_conditions());
+        let surveys = surveys && (is_due || !cluster.known_peers().is_empty());
+        match poll_all(context, peer, surveys).await {
+            Some(survey) => self.conclude(context, &survey).await,
+            None => Ok(()),
+        }
     }
+}
+
+impl PeerMonitor {
+    /// Stores what `survey` has found, and announces this site to a source that does not know it.
+    async fn conclude(&mut self, context: &NodeContext, survey: &Survey) -> Result<(), Problem> {
+        match survey.finds_no_record() {
+            true => self.without_record.record_failure(clock::now(), RETRY, 0),
+            false => self.without_record.record_success(),
+        }
+        let changes = survey.changes(&context.view().cluster);
+        store(context, changes).await;
+        publish(context);
+        if !self.announcement.is_due(clock::now(), context.backoff_conditions()) {
+            return Ok(());
+        }
+        let result = announce(context, survey).await;
+        self.announcement.record(clock::now(), RETRY, &result);
+        result
+    }
+}
+
+fn state(context: &NodeContext) -> RefMut<'_, PeerState> {
+    RefMut::map(context.seen.borrow_mut(), |seen| &mut seen.peer)
+}
+
+/// Has housekeeping write this cluster's record if it has changed.
+fn publish(context: &NodeContext) {
+    if context.server().is_ok() && context.is_site_record_outdated() {
+        context.wake.housekeeping.set(true);
+        context.wake.cycle.notify_one();
+    }
+}
+
+/// Polls `peer`, and meanwhile reads the records if this node `surveys`.
+async fn poll_all(
+    context: &NodeContext,
+    peer: Option<StandbyCluster>,
+    surveys: bool,
+) -> Option<Survey> {
+    let named = async {
+        if let Some(peer) = &peer {
+            poll(context, peer).await;
+        }
+    };
+    let records = async {
+        if !surveys || context.server().is_err() {
+            return None;
+        }
+        let survey = survey(context, POLL_TIMEOUT).await;
+        if state(context).record_survey(&context.view().cluster, &survey) {
+            context.wake.poll.notify_one();
+        }
+        Some(survey)
+    };
+    tokio::join!(Box::pin(named), Box::pin(records)).1
 }
 
 fn observe_members(context: &NodeContext) {
     let view = context.view();
     let reports = context.reports(&view);
-    context.seen.borrow_mut().peer.observe(&view.cluster, view.own_id, reports.all());
+    state(context).observe(&view.cluster, view.own_id, reports.all());
 }
 
 /// Polls the peer and publishes the result.
@@ -72,7 +151,7 @@ async fn poll(context: &NodeContext, peer: &StandbyCluster) {
     } else {
         (Search::Absent, None)
     };
-    let (view, state) = (context.view(), &mut context.seen.borrow_mut().peer);
+    let (view, mut state) = (context.view(), state(context));
     state.unlisted.record(clock::now(), search);
     let previous = state.unlisted.address().and(state.poll.clone());
     let facts = primary.or(previous).unwrap_or(choice.facts);
@@ -95,15 +174,14 @@ async fn poll(context: &NodeContext, peer: &StandbyCluster) {
 /// Returns an error if the other site has taken over, unless the operator has named this node.
 pub(crate) async fn may_become_primary(context: &NodeContext) -> Result<(), Problem> {
     observe_members(context);
-    let peer = context.seen.borrow().peer.to_ask_first(&context.view().cluster);
-    let Some(peer) = peer else { return Ok(()) };
-    if context.server()?.inspect().await?.running_as_primary {
+    let view = context.view();
+    let peer = state(context).to_ask_first(&view.cluster);
+    let surveys = state(context).surveys_first(&view.cluster);
+    let is_free = peer.is_none() && !surveys && state(context).check_start(&view.cluster).is_ok();
+    if is_free || context.server()?.inspect().await?.running_as_primary {
         return Ok(());
     }
-    poll(context, &peer).await;
+    poll_all(context, peer, surveys).await;
     observe_members(context);
-    if context.seen.borrow().peer.is_found_writable(&context.view().cluster) {
-        return Err(problem!("the other site, {}, accepts writes (peer_cluster)", peer.address()));
-    }
-    Ok(())
+    state(context).check_start(&context.view().cluster)
 }

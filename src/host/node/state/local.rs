@@ -355,6 +355,8 @@ pub struct Versions {
     pub applied: Option<u64>,
     /// The version in `patroni.dynamic.json`, and the ID of the copy to which it was written.
     pub saved: Option<(u64, u64)>,
+    /// The record for other sites that housekeeping has last written to the files.
+    pub site_record: Option<String>,
 }
 
 impl LocalState {
@@ -374,9 +376,9 @@ impl LocalState {
         pending
     }
 
-    /// Returns the last poll of the remote of a standby cluster, or else of `peer_cluster`.
+    /// Returns the last poll of the remote of a standby cluster, or else of the peers.
     pub(crate) fn other_site(&self, dynamic: &Dynamic) -> Option<RemoteFacts> {
-        if dynamic.standby_cluster.is_some() { self.remote.clone() } else { self.peer.poll.clone() }
+        if dynamic.standby_cluster.is_some() { self.remote.clone() } else { self.peer.report() }
     }
 
     /// Returns true while an operation is stopping or restarting PostgreSQL.

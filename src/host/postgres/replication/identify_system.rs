@@ -26,7 +26,7 @@ use surus_pure::problem::{Problem, problem};
 /// SQLSTATE for an object in use. Codes are matched because messages may be in any language.
 const OBJECT_IN_USE: &str = "55006:";
 /// SQLSTATE for a missing object.
-const UNDEFINED_OBJECT: &str = "42704:";
+pub(super) const UNDEFINED_OBJECT: &str = "42704:";
 /// SQLSTATE for a duplicate object. These codes include the colon that follows them in a verbose
 /// message, because a slot name may contain the same digits.
 const DUPLICATE_OBJECT: &str = "42710:";
@@ -261,7 +261,7 @@ impl Server {
         self.psql_command_for_all(from, &[query])
     }
 
-    fn psql_command_for_all(&self, from: &Remote, queries: &[&str]) -> Program {
+    pub(super) fn psql_command_for_all(&self, from: &Remote, queries: &[&str]) -> Program {
         // If one host in a list is dead, half of the time remains for the next.
         let connect_s = PSQL_TIMEOUT.as_secs() / 2;
         let conninfo = format!("{} connect_timeout={connect_s} replication=true", from.conninfo);

@@ -6,6 +6,7 @@ pub(crate) mod removed_wal;
 pub mod roles;
 pub(crate) mod scram;
 pub(crate) mod shared_monitor;
+mod site_record;
 pub mod status;
 pub mod sync_standby;
 mod wal_gap;

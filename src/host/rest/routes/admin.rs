@@ -229,6 +229,24 @@ pub async fn promote_cluster(handle: &Handle, body: Body<'_>) -> Reply {
     }
 }
 
+/// Forgets a site that this cluster has learned.
+pub async fn forget_peer(handle: &Handle, body: Body<'_>) -> Reply {
+    let body = match body.required().await {
+        Ok(body) => body,
+        Err(reply) => return reply,
+    };
+    let parsed = snapshot(handle, |it| standby_cluster::parse_forgetting(&it.view.cluster, &body));
+    let (change, text) = match parsed {
+        Ok(parsed) => parsed,
+        Err(answer) => return answer.into(),
+    };
+    match propose(handle, Command::Peers(change)).await {
+        Ok(Outcome::Done) => Reply::text(200, text),
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
 /// Reloads the configuration file. The response lists the file's validation errors, or contains
 /// Patroni's text followed by one line for each change that needs a restart.
 pub async fn reload(handle: &Handle) -> Reply {

@@ -165,6 +165,9 @@ fn check_type(key: Option<&Key>, value: &Value) -> Result<(), String> {
         Kind::Count { min: 0 } => (at_least(0, value, None), "a non-negative integer"),
         Kind::Count { min } => (at_least(min, value, None), "a positive integer"),
         Kind::Object => (value.is_object(), "an object"),
+        Kind::ObjectOrFalse => {
+            (value.is_object() || parse_bool(value) == Some(false), "an object or false")
+        }
         Kind::Strings => (strings(value).is_some(), "a list of strings"),
         Kind::CallbacksMode => {
             (["kill", "queue"].iter().any(|it| it.eq_ignore_ascii_case(word)), "kill or queue")

@@ -154,6 +154,9 @@ pub struct Extension {
     pub joining: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub standby: Option<Remote>,
+    /// The addresses of each site that the cluster has learned.
+    #[serde(skip_serializing_if = "is_default")]
+    pub peers: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "is_default")]
     pub initialize_failure: Option<FailedBootstrap>,
     /// The members that Patroni would not list, because they are down.

@@ -39,6 +39,8 @@ pub enum Cause {
     WatchdogUnusable,
     /// The primary is not a member after `surus recover` or `surus snapshot restore`.
     Recovery,
+    /// Another site was promoted in place of this cluster.
+    TakenOver,
     #[default]
     #[serde(other)]
     Unknown,
@@ -53,7 +55,7 @@ impl Cause {
     /// Returns true if an operator did not intend the change.
     pub(crate) fn is_failure(self) -> bool {
         let intended = [Cause::FirstStart, Cause::DaemonStopped, Cause::Recovery, Cause::Unknown];
-        !self.is_handover() && !intended.contains(&self)
+        !self.is_handover() && self != Cause::TakenOver && !intended.contains(&self)
     }
 
     /// Describes what happened to the primary `name`, whose lease lasted `ttl_ms`.
@@ -83,6 +85,7 @@ impl Cause {
             Cause::PromotionFailed => format!("{name} could not be promoted"),
             Cause::WatchdogUnusable => format!("the required watchdog on {name} was unusable"),
             Cause::Recovery => format!("{name} was excluded by a recovery from quorum loss"),
+            Cause::TakenOver => format!("{name} was stopped, because the other site took over"),
             Cause::Unknown => format!("{name} lost its lease, and the cause was not recorded"),
         }
     }

@@ -1,15 +1,18 @@
 //! Keeps two sites from both accepting writes: the check before a demotion, and `peer_cluster`.
 //!
 //! `peer_cluster` names the other site while this cluster is a primary cluster. The leader polls
-//! it, and so does every member that reports `awaits_leader`. They publish the
-//! result as [`Facts::remote`].
+//! it and the learned peers, and so does every member that reports `awaits_leader`. They publish
+//! the results as [`Facts::remote`].
 use super::activity::UnlistedPrimary;
 use super::remote::RemoteRelation;
+use super::survey::{Survey, targets};
 use crate::api::format::units::size;
 use crate::cluster::RaftId;
+use crate::cluster::facts::peer_poll::PeerPoll;
 use crate::cluster::facts::{Facts, RemoteFacts};
+use crate::cluster::state::peers::{Peer, Takeover};
 use crate::cluster::state::{ClusterState, Decision};
-use crate::config::{Dynamic, StandbyCluster};
+use crate::config::{Dynamic, HostPort, StandbyCluster};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
 
@@ -95,11 +98,15 @@ impl ClusterState {
     }
 }
 
-/// What a daemon has learned about `peer_cluster` since its start.
+/// What a daemon has found out about the other sites since its start.
 #[derive(Debug, Default)]
 pub struct PeerState {
-    /// The last poll; `None` unless this node is polling.
+    /// The last poll of `peer_cluster`; `None` unless this node is polling.
     pub poll: Option<RemoteFacts>,
+    /// The last polls of the learned peers.
+    peers: Vec<PeerPoll>,
+    /// A takeover that is in a member's report.
+    reported_takeover: Option<Takeover>,
     pub unlisted: UnlistedPrimary,
     /// Whether this member reports `awaits_leader`.
     awaits_leader: bool,
@@ -119,7 +126,9 @@ impl PeerState {
     ) {
         // A daemon that has no report yet has just started.
         (self.awaits_leader, self.is_found_by_others) = (true, false);
+        self.reported_takeover = None;
         for facts in reports {
+            self.reported_takeover = self.reported_takeover.or(cluster.takeover_with(Some(facts)));
             if facts.raft_id == own {
                 self.awaits_leader = facts.derived.awaits_leader;
             } else {
@@ -142,6 +151,58 @@ impl PeerState {
     /// Returns the peer if this node must poll it periodically.
     pub fn watched(&self, cluster: &ClusterState, holds_lease: bool) -> Option<StandbyCluster> {
         (holds_lease || self.awaits_leader).then(|| cluster.peer())?
+    }
+
+    /// Returns true if this node must read the records of the other sites periodically.
+    pub fn surveys(&self, cluster: &ClusterState, holds_lease: bool) -> bool {
+        let is_due = holds_lease || self.awaits_leader && cluster.standby.is_none();
+        is_due && !targets(cluster).is_empty()
+    }
+
+    /// Discards the results of the polls that this node no longer makes.
+    pub fn discard_unwatched(&mut self, cluster: &ClusterState, holds_lease: bool) {
+        if self.watched(cluster, holds_lease).is_none() {
+            self.poll = None;
+        }
+        if cluster.standby.is_some() || !self.surveys(cluster, holds_lease) {
+            self.peers.clear();
+        }
+    }
+
+    /// Records a survey. Returns true if this node's report has changed.
+    pub fn record_survey(&mut self, cluster: &ClusterState, survey: &Survey) -> bool {
+        let polls = if cluster.standby.is_some() { Vec::new() } else { survey.polls(cluster) };
+        std::mem::replace(&mut self.peers, polls) != self.peers
+    }
+
+    /// Returns the last polls for this node's report.
+    pub fn report(&self) -> Option<RemoteFacts> {
+        let poll = self.poll.clone().or_else(|| (!self.peers.is_empty()).then(Default::default))?;
+        Some(RemoteFacts { peers: self.peers.clone(), ..poll })
+    }
+
+    /// Returns true if this node must read the records before it starts a primary. An ordinary
+    /// failover reads none.
+    pub fn surveys_first(&self, cluster: &ClusterState) -> bool {
+        cluster.takeover().is_none() && self.surveys(cluster, false)
+    }
+
+    /// Checks the results of the last polls before this node starts a primary.
+    ///
+    /// # Errors
+    /// Returns an error if another site has taken over, or if `peer_cluster` accepts writes.
+    pub fn check_start(&self, cluster: &ClusterState) -> Result<(), Problem> {
+        let found = self.peers.iter().filter_map(|it| it.takeover).chain(self.reported_takeover);
+        let mut found = found.filter(|it| cluster.standby.is_none() && cluster.is_in_force(it));
+        if let Some(takeover) = cluster.takeover().or_else(|| found.next()) {
+            return Err(cluster.describe_takeover(takeover).into());
+        }
+        match self.to_ask_first(cluster).filter(|_| self.is_found_writable(cluster)) {
+            Some(at) => {
+                Err(problem!("the other site, {}, accepts writes (peer_cluster)", at.address()))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Returns the peer if this node must poll it before it starts a primary. The arbiter applies
@@ -181,6 +242,14 @@ pub fn suggests_unlisted_primary(cluster: &ClusterState, poll: &RemoteFacts) -> 
     let newest = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
     let is_same = poll.relation(cluster.system_identifier()) == RemoteRelation::Same;
     is_same && poll.accepts_writes == Some(false) && poll.timeline > newest
+}
+
+/// Returns the section with which this cluster would follow `peer`. A section has only one port.
+pub fn section_for(peer: &Peer) -> StandbyCluster {
+    let hosts: Vec<HostPort> = peer.hosts.iter().filter_map(|at| at.parse().ok()).collect();
+    let port = hosts.first().map(|at| at.port);
+    let names = hosts.iter().filter(|at| Some(at.port) == port).map(|at| at.host.as_str());
+    StandbyCluster { host: Some(Vec::from_iter(names).join(",")), port, ..Default::default() }
 }
 
 /// Returns the quoted command that makes this cluster follow `peer`. Only the other site knows the

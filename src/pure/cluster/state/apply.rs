@@ -107,6 +107,7 @@ impl ClusterState {
                 self.leave_standby((index, epoch), timeline, config_version)
             }
             Command::Demoted { epoch, shutdown } => self.demoted(epoch, shutdown),
+            Command::Peers(change) => self.change_peers(change),
             Command::Cutover(change) => self.change_cutover(index, change),
             Command::EndLease { command, end } => self.end_recorded_lease(index, *command, end),
         }

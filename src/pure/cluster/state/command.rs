@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::events::Event;
 use super::lease_end::LeaseEnd;
+use super::peers;
 use super::{
     CopyId, Decision, FailoverRequest, HistoryRow, Member, PromotionOrder, Purpose, Status, Sync,
 };
@@ -273,6 +274,8 @@ pub enum Command {
         /// The end of that leader's WAL.
         shutdown: Status,
     },
+    /// Learns or forgets another site, or records that it has taken over.
+    Peers(peers::Change),
     /// Starts, advances or ends a restore or major upgrade.
     Cutover(cutover::Change),
     /// Ends a lease, and stores how it ended.

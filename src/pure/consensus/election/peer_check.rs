@@ -2,7 +2,7 @@
 //!
 //! A site counts as having been down from a restart of its daemons or a loss of its majority until
 //! it has a leader in service again. Its members report that as `awaits_leader`, and poll
-//! `peer_cluster` meanwhile.
+//! the other sites meanwhile. A recorded takeover also stops a site that was not down.
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::standby_cluster::peer::PEER_WRITES;
@@ -83,10 +83,17 @@ fn has_majority_returned(ctx: &Context, gossip: &Gossip, voters: &[RaftId]) -> b
 /// Returns true if the election must have no winner. `reports` are those of all responders.
 pub(super) fn refuses(cluster: &ClusterState, winner: Option<&Facts>, reports: &[&Facts]) -> bool {
     let is_found = reports.iter().any(|facts| cluster.is_superseded_for(facts));
-    let Some(winner) = winner else { return is_found };
+    let is_reported = reports.iter().any(|facts| cluster.takeover_with(Some(facts)).is_some());
+    let is_taken_over = is_reported || cluster.takeover().is_some();
+    let Some(winner) = winner else { return is_found || is_taken_over };
     let is_named =
         failover_request(cluster).is_some_and(|it| it.candidate.as_ref() == Some(&winner.name));
-    if winner.is_writable() || is_named && is_refusal_recorded(cluster) {
+    // A grant can overrule only a takeover that is stored.
+    let is_overruled = is_named && is_refusal_recorded(cluster);
+    if is_taken_over {
+        return !is_overruled || cluster.takeover().is_none();
+    }
+    if winner.is_writable() || is_overruled {
         return false;
     }
     // The winner's own poll counts even if the winner does not report `awaits_leader`.

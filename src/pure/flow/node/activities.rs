@@ -42,6 +42,11 @@ pub fn operation(node: &Node, activity: Activity) -> Operation {
             remote: node.remote.clone().unwrap_or_default(),
         }),
         Activity::RunStepDownFlow => Operation::Run(FlowInput::StepDown { epoch }),
+        Activity::RunYieldFlow => {
+            let reason = Cause::TakenOver.release_reason("");
+            let release = Release { epoch, reason, hand_over_to: None };
+            Operation::Run(FlowInput::Yield { release })
+        }
         // The node is already the primary, on the timeline that was reserved for it.
         Activity::LeaveStandby => Operation::Propose { command: leave_standby_command(epoch) },
         Activity::RunRecoveryFlow => Operation::Run(recovery(node)),

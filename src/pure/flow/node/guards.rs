@@ -38,6 +38,7 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
         Guard::MustStepDown => {
             leads && s.standby.remote.is_some() && writable && !s.policy.paused && s.is_prepared()
         }
+        Guard::SiteIsTakenOver => s.standby.is_taken_over && !s.policy.paused,
         Guard::HasNeverFollowed => leads && s.standby.never_followed,
         Guard::LeadsHere => leads && s.standby.is_primary_cluster(),
         Guard::ReinitializeAsked => own.rebuild_requested(s),

@@ -32,6 +32,7 @@ pub(super) fn standby_status(s: &Sources, own: Option<&Facts>) -> StandbyStatus 
             .map_or(0, |facts| facts.timeline),
         may_be_promoted: s.dynamic.leaves_standby && may_be_promoted(s, section),
         never_followed,
+        is_taken_over: s.cluster.takeover_with(own).is_some(),
         demotion: match (s.cluster.standby.as_ref().is_some_and(|it| it.owes_demotion), facts) {
             (false, _) => Demotion::Settled,
             (true, None) => Demotion::Unknown,

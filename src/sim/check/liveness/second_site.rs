@@ -3,13 +3,16 @@
 //! slot exists for as long as that site needs it. `single_writer` detects two writable sites.
 //!
 //! The other site is a single WAL that can be unreachable, fail over, or follow this site. Without
-//! `peer_cluster`, the simulated operator only edits `standby_cluster`. With that key, the operator
+//! a peer, the simulated operator only edits `standby_cluster`. With a peer, the operator
 //! hands over with a token, and promotes the other site if this site loses its primary and its
 //! majority in a power failure. One host may survive, and a failover may be in progress. The other
 //! site then uses the permanent slot `other_site`. A returning site that reaches its peer must
 //! start no primary, unless the operator has requested a failover after the takeover (P1). If
 //! `standby_cluster` is removed by mistake, the other site fails after the promotion was refused,
 //! and the request must not take effect.
+//!
+//! A plan has a peer if it sets `peer_cluster` or declares that slot. A takeover must also stop a
+//! running primary once the sites reach each other, and nothing else may stop this site.
 //!
 //! Of 20 standby clusters, four also read the other site's archive, three follow only that archive,
 //! and three list three hosts. The leader of the listed hosts is down for a while, may itself be a
@@ -19,7 +22,7 @@
 use super::recovery::{RECOVERY_MS_MAX, streams};
 use crate::engine::world::World;
 use crate::model::host::Host;
-use crate::model::remote_site::{FOREVER, REMOTE, RoleSwap};
+use crate::model::remote_site::{FOREVER, OTHER_SITE, REMOTE, RoleSwap};
 use crate::plan::PEER_SLOT;
 use crate::postgres::slots::Slot;
 use crate::postgres::{archive_recovery, blocking};
@@ -94,6 +97,34 @@ pub(crate) fn overdue(world: &World) -> Option<String> {
         RoleSwap::Returning => "the handover to the other site has not ended".into(),
     };
     Some(format!("{RECOVERY_MS_MAX} ms after the last fault, {what}"))
+}
+
+/// Returns true if the Raft log contains the other site.
+pub(crate) fn is_learned(world: &World) -> bool {
+    world.checks.state.as_ref().is_some_and(|state| !state.known_peers().is_empty())
+}
+
+/// Reports a promotion of this site that would not stop the other site.
+pub(crate) fn unrecorded_takeover(world: &World) -> Option<String> {
+    let promotion = world.checks.state.as_ref()?.promotion()?;
+    let is_recorded = promotion.takes_over_from.contains(&OTHER_SITE);
+    (!is_recorded).then(|| "the promotion does not take over from the other site".into())
+}
+
+/// Reports a stop of this site without a takeover, and a primary that outlasts a takeover.
+pub(crate) fn wrong_response_to_takeover(world: &mut World) -> Option<String> {
+    let (state, handover) = (world.checks.state.as_ref()?, &world.remote.handover);
+    if state.takeover().is_some() && matches!(world.remote.change, RoleSwap::Away(_)) {
+        return Some("this site is stopped, although the other site has not taken over".into());
+    }
+    let must_stop =
+        handover.takeover.and(handover.record).is_some() && !handover.has_later_failover;
+    let can_stop = state.standby.is_none() && !state.is_paused() && is_learned(world);
+    let is_due = must_stop && can_stop && world.ctx.healed && world.remote.is_available();
+    let writes = is_due && world.hosts.iter().any(|host| world.may_commit(host));
+    let ms = world.checks.duration_of("a primary outlasts a takeover", writes, world.ctx.now);
+    (ms > world.ctx.plan.ttl_ms + 4 * world.ctx.plan.step_ms_max() + 3_000)
+        .then(|| format!("this site accepts writes {ms} ms after it could find the takeover"))
 }
 
 /// Checks the first primary after a handover to this site.

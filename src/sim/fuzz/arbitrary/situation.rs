@@ -97,6 +97,7 @@ fn standby_status(b: &mut Bytes) -> StandbyStatus {
         remote_timeline: small(b),
         may_be_promoted: b.flag(),
         never_followed: b.flag(),
+        is_taken_over: rarely(b),
         demotion: any_variant!(b, Demotion: Settled, Owed, Unknown),
     }
 }

@@ -38,6 +38,7 @@ pub fn flow_input(b: &mut Bytes) -> FlowInput {
         Restart { start_as: start_as(b), crashed: b.flag(), waited_ms: b.number() },
         StandbyLeader { epoch: b.number(), remote: remote(b) },
         StepDown { epoch: b.number() },
+        Yield { release: release(b) },
     )
 }
 

@@ -47,6 +47,12 @@ impl ClusterState {
                 "the initialization state of the cluster has changed in the meantime",
             );
         }
+        if self.is_grant_stopped(lease.epoch, &decision) {
+            return Outcome::refused("the other site has taken over");
+        }
+        if self.takeover().is_some() {
+            self.dismiss_takeover();
+        }
         self.epoch = lease.epoch;
         self.lease = Some(lease);
         self.failsafe.iter_mut().for_each(|failsafe| failsafe.released = false);

@@ -65,7 +65,7 @@ type Modifier = fn(&mut Node, &mut Situation);
 /// A single change to the base situation makes each guard hold.
 #[test]
 fn each_guard_holds_after_its_specific_change() {
-    let cases: [(Guard, Modifier); 25] = [
+    let cases: [(Guard, Modifier); 26] = [
         (Guard::StopAsked, |_, s| s.requests.stop = true),
         (Guard::StopsInPause, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
         (Guard::MustStartFirst, |_, s| (s.requests.stop, s.policy.paused) = (true, true)),
@@ -79,6 +79,7 @@ fn each_guard_holds_after_its_specific_change() {
         (Guard::ForeignClusterRuns, |_, s| s.local.foreign = true),
         (Guard::MustStepDown, |_, s| s.standby.remote = Some(Remote::default())),
         (Guard::HasNeverFollowed, |_, s| s.standby.never_followed = true),
+        (Guard::SiteIsTakenOver, |_, s| s.standby.is_taken_over = true),
         (Guard::LeaseIsLost, |node, _| node.epoch = 3),
         (Guard::LeaderChanged, |_, s| s.upstream = Some(source("c"))),
         (Guard::UpstreamChanged, |_, s| s.upstream = Some(source("c"))),
@@ -116,7 +117,7 @@ fn each_guard_holds_after_its_specific_change() {
 /// Applies the same changes while another condition of the guard is not met.
 #[test]
 fn guard_is_false_when_any_condition_is_missing() {
-    let cases: [(Guard, Modifier); 21] = [
+    let cases: [(Guard, Modifier); 22] = [
         (Guard::DataIsBack, |_, s| s.local.data_is_back = true),
         (Guard::DataIsBack, |node, _| node.inspection.data = DataDirectory::Empty),
         (Guard::MustStepDown, |_, s| {
@@ -134,6 +135,7 @@ fn guard_is_false_when_any_condition_is_missing() {
             (s.local.data_is_gone, s.local.postmaster_alive) = (true, false);
         }),
         (Guard::DataIsGone, |_, s| (s.local.data_is_gone, s.policy.paused) = (true, true)),
+        (Guard::SiteIsTakenOver, |_, s| (s.standby.is_taken_over, s.policy.paused) = (true, true)),
         (Guard::ForeignClusterRuns, |_, s| {
             (s.local.foreign, s.local.postmaster_alive) = (true, false);
         }),
