@@ -1,8 +1,7 @@
 scenario: >-
   A leader with a synchronous standby follows the remote site for a while and is then promoted again
-  under the same lease. At first it waits for no standby, and it is partitioned before the Raft log
-  records that. The former synchronous standby lacks the commits acknowledged since, and must not
-  become the leader.
+  under the same lease. It is partitioned during the promotion, but has already named its first
+  standby. That standby has all acknowledged commits, and becomes the leader.
 source: surus sim --seed 4000800
 cluster: {seed: 7, nodes: 3, config: {ttl: 3, loop_wait: 1, retry_timeout: 1, synchronous_mode: true, standby_cluster: {host: elsewhere, port: 5432}}, heal_at: 60000}
 story:
@@ -12,5 +11,5 @@ story:
   # n0 is being promoted.
   - {at_ms: 27500, fault: {isolate: {target: n0, ms: 15000}}}
   - {at_ms: 28500, expect: {leader: n0, timeline: 4}}
-  - {at_ms: 41000, expect: {leader: none}}
+  - {at_ms: 41000, expect: {leader: another, lost: 0}}
   - {at_ms: 75000, expect: {leader: some, lost: 0}}

@@ -207,9 +207,10 @@ fn only_replica_is_given_up_three_seconds_after_its_host_is_lost() {
     }
 }
 
-/// The replica is the only possible successor in each of these cases. Promises P7 and P8.
+/// The replica is the only possible successor in each of these cases. The model closes a silent
+/// stream early, so only the faults of daemons must leave the set unchanged. Promises P7 and P8.
 #[test]
-fn only_replica_stays_synchronous_in_faults_that_resemble_its_loss() {
+fn only_replica_is_not_given_up_in_faults_that_resemble_its_loss() {
     type Injection = fn(&mut World, Target, Target);
     let cases: [(&str, Injection); 8] = [
         ("primary is cut off", |w, target, _| inject(w, Fault::Isolate { target, ms: 5_000 })),
@@ -233,7 +234,11 @@ fn only_replica_stays_synchronous_in_faults_that_resemble_its_loss() {
         let version = |world: &World| world.checks.state.as_ref().map(|state| state.sync_version);
         let before = version(&world);
         fault(&mut world, Target::Node(primary), Target::Node(standby));
-        run_until(&mut world, START_MS + 15_000);
-        assert_eq!(version(&world), before, "{name}");
+        for now in (START_MS..START_MS + 15_000).step_by(50) {
+            run_until(&mut world, now);
+            let is_lost = world.hosts[primary].daemon.iter().any(|it| !it.core.lost().is_empty());
+            assert!(!is_lost || name == "replica's daemon", "{name} at {now}");
+        }
+        assert!(version(&world) == before || !name.ends_with("daemon"), "{name}");
     }
 }

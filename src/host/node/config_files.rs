@@ -25,6 +25,7 @@ use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::standby_cluster::site_record;
 use surus_pure::cluster::sync::first_standbys::NewPrimary;
 use surus_pure::cluster::sync::names_before_promotion;
+use surus_pure::cluster::sync::reconnection::awaits_new_timeline;
 use surus_pure::config::dynamic::default_ttl::first_settings;
 use surus_pure::config::{Dynamic, PostgresSettings, SynchronousMode};
 use surus_pure::doctor::site_settings::mode_comment;
@@ -384,6 +385,13 @@ pub fn operator_sets_names(context: &NodeContext) -> bool {
     let cluster = &context.view().cluster;
     let off = context.dynamic().synchronous_mode == SynchronousMode::Off;
     cluster.config.is_none() || off && cluster.sync.is_none()
+}
+
+/// Returns true if the files still turn off `wal_init_zero` although no commit waits for a new
+/// timeline any more.
+pub fn wal_zeroing_is_due(context: &NodeContext) -> bool {
+    context.seen.borrow().settings.skips_wal_zeroing
+        && !awaits_new_timeline(&context.view().cluster)
 }
 
 /// Requests that the HA loop rewrite the configuration files.

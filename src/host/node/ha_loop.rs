@@ -212,6 +212,7 @@ async fn follow_configuration(context: &Rc<NodeContext>) {
     let is_applied = context.seen.borrow().versions.applied == version;
     let is_applied = is_applied && !logical::synchronization::is_worker_missing(context);
     let is_applied = is_applied && !context.is_site_record_outdated();
+    let is_applied = is_applied && !config_files::wal_zeroing_is_due(context);
     if is_applied && !config_files::former_archive_is_obsolete(context)
         || context.is_bootstrapping()
         || keeps_files(context)

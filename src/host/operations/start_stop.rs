@@ -346,6 +346,10 @@ async fn started(
     // remaining steps are slow. Run the callback at the same time. Otherwise the next HA loop
     // iteration would assume that the server predates this daemon and run the callback too.
     context.seen.borrow_mut().shown.doing = None;
+    if role == Role::Primary && context.view().cluster.sync.is_some() {
+        // The first commits wait for the replicas, which reconnect upon this report.
+        context.send_report(0);
+    }
     monitor::poll(context, 0).await;
     callbacks::started(context, role);
     let standby = match start_as {

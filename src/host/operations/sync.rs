@@ -114,13 +114,15 @@ async fn apply_before_promotion(
         server.reload_with(&config_files::files(context, server, Some(&upstream)).await?).await
     };
     write(&first.value).await?;
-    let is_read = match server.await_setting(SETTING, &first.value, APPLY_TIMEOUT).await {
-        Ok(()) => {
-            let reload = server.reload_checkpointer(Duration::from_millis(APPLY_MS));
-            tokio::join!(reload, monitor::poll(context, 0)).0
-        }
-        Err(problem) if first.is_binding => return Err(problem),
-        Err(problem) => Err(problem),
+    let show = async {
+        let shown = server.await_setting(SETTING, &first.value, APPLY_TIMEOUT).await;
+        monitor::poll(context, 0).await;
+        shown
+    };
+    let reload = server.reload_checkpointer(Duration::from_millis(APPLY_MS));
+    let is_read = match tokio::join!(show, reload) {
+        (Err(problem), _) if first.is_binding => return Err(problem),
+        (shown, is_read) => shown.and(is_read),
     };
     if is_read.or_unknown("check that commits will wait for a standby") == Some(true) {
         return Ok(true);

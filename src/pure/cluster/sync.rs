@@ -11,7 +11,7 @@ mod former_leader;
 pub mod inherited;
 pub mod local_commits;
 mod quorum;
-pub(crate) mod reconnection;
+pub mod reconnection;
 pub mod removal;
 mod sites;
 pub mod stalled;

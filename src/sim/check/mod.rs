@@ -123,13 +123,22 @@ pub struct Checks {
     pub(crate) lineage: lineage::Lineage,
     pub(crate) rollout: safety::rollout_stops::Stops,
     pub(crate) lease_end: LeaseEnd,
-    pub(crate) readiness: safety::durability::first_commit::Readiness,
+    pub(crate) readiness: Readiness,
     /// The running long steps, by node.
     pub(crate) long_steps: BTreeMap<usize, Watch>,
     write_pause: pause_account::Account,
     pub(crate) costs: cost_account::Costs,
     /// The first violation during the current event.
     found: Option<Violation>,
+}
+
+/// The replicas that each server could wait for, and the servers that are writable.
+#[derive(Debug, Default)]
+pub(crate) struct Readiness {
+    /// The time since which a replica has been ready, by the nodes of the server and the replica.
+    ready_since: BTreeMap<(usize, usize), Millis>,
+    /// The last time at which the server of each node accepted no writes.
+    unwritable_at: BTreeMap<usize, Millis>,
 }
 
 /// The end of the last lease.

@@ -50,7 +50,7 @@ fn commits_resume_before_the_report_of_a_lost_replica_expires() {
     cluster.assert_has_rows(leader, &writers.stop().acked());
 }
 
-/// Without its daemon, the new primary takes no step after its promotion. Promise P2.
+/// The new primary is lost as soon as it has acknowledged a commit. Promise P2.
 #[test]
 fn new_primary_is_replaced_without_loss_directly_after_a_switchover() {
     for servers in [2, 3] {
@@ -65,17 +65,20 @@ fn new_primary_is_replaced_without_loss_directly_after_a_switchover() {
         while !cluster.nodes[new].accepts_writes() {
             assert!(Instant::now() < deadline, "the candidate was not promoted");
         }
-        cluster.nodes[new].kill_daemon();
         assert_ne!(cluster.nodes[new].sql(NAMES).as_deref(), Some(""));
-        wait_until("a commit of the new primary", 30, || {
-            writers.log().iter().any(|it| it.node == new && it.refused.is_none())
-        });
+        let first = cluster.nodes[new].sql("INSERT INTO acked VALUES (0) RETURNING id");
         cluster.nodes[new].kill();
         let third = cluster.wait_writable(60);
-        cluster.assert_has_rows(third, &writers.stop().acked());
+        let mut acked = writers.stop().acked();
+        acked.extend(first.map(|_| 0));
+        cluster.assert_has_rows(third, &acked);
         switchover.join().ok();
         cluster.start(new);
         cluster.wait_settled(120);
+        wait_until("the end of the temporary setting", 60, || {
+            let zeroes = |k: usize| cluster.nodes[k].sql("SHOW wal_init_zero");
+            (0..servers).all(|k| zeroes(k).as_deref() == Some("on"))
+        });
     }
 }
 

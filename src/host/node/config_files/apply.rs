@@ -106,6 +106,11 @@ pub(crate) async fn try_apply_configuration(
     if requested {
         context.seen.borrow_mut().settings.verdict.expire_refusals();
     }
+    // The end of a failover's temporary setting is no change of the configuration.
+    let is_cleanup = {
+        let seen = context.seen.borrow();
+        seen.settings.skips_wal_zeroing && seen.versions.applied == seen.versions.dynamic
+    };
     let files = files(context, &server, standby.as_ref()).await?;
     // A running server can keep its current files until the check succeeds.
     if let Some(problem) = context.seen.borrow().settings.verdict.failure() {
@@ -117,7 +122,7 @@ pub(crate) async fn try_apply_configuration(
     let changed = server.reload_with(&files).await?;
     log_overridden_settings(context, &server).await;
     warn_about_rejected_rule(context, &server).await;
-    if requested || changed {
+    if requested || changed && !is_cleanup {
         callbacks::reloaded(context);
     }
     monitor::pending_restart(context, &server, &files).await;

@@ -6,6 +6,7 @@ use crate::postgres::Server;
 use crate::postgres::conf::validate::SettingsCheck;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::standby_cluster::application_name;
+use surus_pure::cluster::sync::reconnection::awaits_new_timeline;
 use surus_pure::config::value::method_options::keeps_restore_command;
 use surus_pure::config::{Config, Dynamic, HostPort, PostgresSettings, Postgresql};
 use surus_pure::node::standby::wal_sources::{
@@ -54,7 +55,7 @@ pub(super) struct Inputs<'a> {
 
 impl Inputs<'_> {
     pub(super) fn of_primary(&self, context: &NodeContext) -> RoleSettings {
-        record_former_archive(context, false);
+        record_temporary_settings(context, false, false);
         let mut defaults = self.retry_default(Some(RECONNECT_INTERVAL_MS));
         defaults.extend(awaited_slots(context));
         RoleSettings { defaults, ..RoleSettings::default() }
@@ -83,7 +84,8 @@ impl Inputs<'_> {
         let mut configured = recovery.clone();
         omit_refused(&mut recovery, self.verdict, &[Kind::Recovery, Kind::StandbyCluster]);
         let former_site = former_archive::former_archive_command(context, server, self.control)?;
-        record_former_archive(context, former_site.is_some());
+        let skips_wal_zeroing = upstream.is_some() && awaits_new_timeline(&context.view().cluster);
+        record_temporary_settings(context, former_site.is_some(), skips_wal_zeroing);
         let restrictions = self.restrictions(context, limits);
         let sources = WalSources::decide(SourceInputs {
             upstream: upstream.as_ref(),
@@ -107,7 +109,8 @@ impl Inputs<'_> {
         }
         configured.remove(RESTORE_COMMAND);
         configured.extend(configured_command.or(from_copy).map(|it| (RESTORE_COMMAND.into(), it)));
-        let defaults = self.retry_default(sources.retry_interval_ms);
+        let mut defaults = self.retry_default(sources.retry_interval_ms);
+        defaults.extend(skips_wal_zeroing.then(|| ("wal_init_zero".into(), "off".into())));
         Ok(RoleSettings { recovery, configured, defaults, target: sources.target_argument() })
     }
 
@@ -132,9 +135,11 @@ impl Inputs<'_> {
     }
 }
 
-/// Records whether the files keep the archive of a formerly followed site.
-fn record_former_archive(context: &NodeContext, is_kept: bool) {
-    context.seen.borrow_mut().settings.keeps_left_archive = is_kept;
+/// Records whether the files keep the archive of a formerly followed site, and whether they turn
+/// off `wal_init_zero`. Housekeeping removes both settings.
+fn record_temporary_settings(context: &NodeContext, keeps_archive: bool, skips_wal_zeroing: bool) {
+    let settings = &mut context.seen.borrow_mut().settings;
+    (settings.keeps_left_archive, settings.skips_wal_zeroing) = (keeps_archive, skips_wal_zeroing);
 }
 
 /// Returns the default of [`AWAITED_SLOTS`] for a primary. A standby's files list no slots, because

@@ -7,7 +7,6 @@ use rustix::process::Signal;
 
 use crate::node::NodeContext;
 use crate::node::flow_actor::ledger::{Ledger, exit_on_write_error, publish_side_flow};
-use crate::node::task::detach;
 use crate::os::clock;
 use surus_pure::cluster::RaftId;
 use surus_pure::cluster::facts::Facts;
@@ -95,11 +94,16 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
     built
 }
 
-/// Ends the standby's sleep between two connection attempts. If that fails, the sleep ends by itself.
+/// Ends the standby's sleep between two attempts to connect. After a failure, it ends by itself.
 fn reconnect(context: &NodeContext) {
-    let pid = context.seen.borrow().server.sql.as_ref().map(|sql| sql.recovery_pid as i32);
-    if let Some((pid, server)) = pid.filter(|pid| *pid > 0).zip(context.server().ok()) {
-        detach(async move { drop(server.signal_child(pid, Signal::HUP).await) });
+    let wake = || {
+        let pid = context.seen.borrow().server.sql.as_ref()?.recovery_pid;
+        let postmaster = context.server().ok()?.held.alive()?;
+        let startup = postmaster.child(i32::try_from(pid).ok().filter(|pid| *pid > 0)?).ok()??;
+        startup.signal(Signal::HUP).ok()
+    };
+    if wake().is_none() {
+        tracing::debug!("could not wake the startup process");
     }
 }
 

@@ -305,6 +305,8 @@ pub struct SettingsState {
     pub has_own_standby_names: Option<bool>,
     /// True if the last written files keep the restore_command of a formerly followed site.
     pub keeps_left_archive: bool,
+    /// True if the last written files set `wal_init_zero = off` for the timeline of a new primary.
+    pub skips_wal_zeroing: bool,
     /// The desired `synchronized_standby_slots` of this leader; `None` if no consumer waits for a
     /// standby or the value has not been computed yet.
     pub awaited_slots: Option<String>,

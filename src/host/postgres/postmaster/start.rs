@@ -43,6 +43,10 @@ type Exit = Option<ExitStatus>;
 
 /// Polling interval for a starting server.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The interval during the first [`QUICK_START`] of a primary's start. Its first commits wait for
+/// the replicas, which reconnect when they learn that it is ready.
+const QUICK_POLL_INTERVAL: Duration = Duration::from_millis(2);
+const QUICK_START: Duration = Duration::from_millis(500);
 /// Timeout for a failed postmaster's children to exit. On a busy host they may stall for seconds.
 const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The setting that lists the socket directories.
@@ -93,7 +97,8 @@ impl Server {
                     "PostgreSQL is not ready after {timeout:?} but is still running{details}"
                 ));
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            let is_urgent = ready == Ready::ReadWrite && started.elapsed() < QUICK_START;
+            tokio::time::sleep(if is_urgent { QUICK_POLL_INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 

@@ -7,15 +7,29 @@ use super::first_standbys::WritableRun;
 use super::removal::Inquiry;
 use crate::cluster::Millis;
 use crate::cluster::facts::Facts;
+use crate::cluster::state::ClusterState;
+use crate::postgres::state::{PgState, Role};
 
 /// The intervals between the attempts. An attempt has no effect while PostgreSQL is still waiting
 /// for the result of an earlier connection.
 const DELAYS_MS: [Millis; 4] = [40, 40, 80, 160];
 
+/// Returns true while the first commits of a new primary may wait for a replica to begin its
+/// timeline. Filling that timeline's first segment with zeros would delay them by about as long as
+/// the promotion, so the replica runs with `wal_init_zero = off` meanwhile.
+pub fn awaits_new_timeline(cluster: &ClusterState) -> bool {
+    let is_pending = |timeline| timeline != 0 && cluster.timelines.began(timeline).is_none();
+    let is_new = cluster.sync.as_ref().is_some_and(|it| it.is_first() || is_pending(it.timeline));
+    is_new && cluster.lease.is_some() && cluster.standby.is_none()
+}
+
 /// A replica's attempts to connect to a new primary.
 #[derive(Debug, Default)]
 pub(crate) struct Reconnection {
     run: WritableRun,
+    /// Whether the leader's last report showed a running primary. After a start, that report
+    /// precedes the first poll.
+    is_up: bool,
     /// The number and the time of the next attempt.
     next: Option<(usize, Millis)>,
 }
@@ -29,19 +43,23 @@ impl Reconnection {
         leader: Option<&Facts>,
         now: Millis,
     ) -> Vec<Inquiry> {
-        if self.run.begins(leader) {
+        let is_up =
+            leader.is_some_and(|it| it.state == PgState::Running && it.role == Role::Primary);
+        let was_up = std::mem::replace(&mut self.is_up, is_up);
+        if self.run.begins(leader) || is_up && !was_up {
             self.next = Some((0, now));
         }
         let Some((attempt, _)) = self.next.take_if(|(_, at)| now >= *at) else { return Vec::new() };
         let standby = own.sql.as_ref().filter(|sql| sql.in_recovery && !own.tags.nostream());
-        let primary = leader.and_then(|it| it.sql.as_ref()).filter(|sql| !sql.in_recovery);
-        let Some((standby, primary)) = standby.zip(primary) else { return Vec::new() };
+        let Some(standby) = standby.filter(|_| is_up) else { return Vec::new() };
+        let primary = leader.and_then(|it| it.sql.as_ref());
         // The poll that follows the second attempt is the first that cannot show the old stream.
-        if attempt > 1 && standby.streams_on(primary.timeline) {
+        if attempt > 1 && primary.is_some_and(|sql| standby.streams_on(sql.timeline)) {
             return Vec::new();
         }
         self.next = DELAYS_MS.get(attempt).map(|delay| (attempt + 1, now + delay));
-        let is_connected = primary.replication.iter().any(|row| row.application_name == own.name);
+        let mut rows = primary.iter().flat_map(|sql| &sql.replication);
+        let is_connected = rows.any(|row| row.application_name == own.name);
         let work = [(!is_connected, Inquiry::Reconnect), (attempt > 0, Inquiry::Poll)];
         work.into_iter().filter_map(|(is_due, work)| is_due.then_some(work)).collect()
     }
@@ -59,7 +77,7 @@ mod tests {
 
     fn primary(started: &str) -> Facts {
         let sql = SqlFacts { postmaster_start_time: started.into(), ..SqlFacts::default() };
-        Facts { sql: Some(sql), ..Facts::default() }
+        Facts { state: PgState::Running, role: Role::Primary, sql: Some(sql), ..Facts::default() }
     }
 
     /// Returns the times in the first second at which the replica is woken.
@@ -79,7 +97,9 @@ mod tests {
         assert_eq!(attempts(&mut seen, &primary("1"), None), [0, 40, 80, 160, 320]);
         assert_eq!(attempts(&mut seen, &primary("1"), None), [0; 0]);
         assert_eq!(attempts(&mut seen, &primary("2"), Some("streaming")), [0, 40]);
-        assert_eq!(attempts(&mut seen, &Facts::default(), None), [0; 0], "a backend has crashed");
+        assert_eq!(attempts(&mut seen, &Facts::default(), None), [0; 0], "the server is down");
+        let unpolled = Facts { sql: None, ..primary("2") };
+        assert_eq!(attempts(&mut seen, &unpolled, None), [0, 40, 80, 160, 320]);
         assert_eq!(attempts(&mut seen, &primary("2"), Some("streaming")), [0, 40]);
     }
 }

@@ -93,6 +93,9 @@ fn first_set_has_a_floor_and_binds_a_repeated_promotion() {
     let cluster = with_first_set();
     let set = cluster.sync.as_ref().expect("a set");
     assert_eq!((set.sync_standby.len(), set.quorum, set.floor), (2, 1, Some((1, Lsn(100)))));
+    let stored = serde_json::to_value(set).expect("the set is JSON");
+    assert_eq!((&stored["floor"], stored["before"].get("floor")), (&json!([1, 100]), None));
+    assert_eq!(cluster.feature_level(), "0.11.0");
     assert!(set.before.is_some() && !sync_set_has_standbys_of(LEADER, &cluster));
     let binding = Some(FirstSetting { value: BOTH.into(), is_binding: true });
     assert_eq!(decide(&cluster, &[], |it| it.setting_before_promotion(None)), binding);

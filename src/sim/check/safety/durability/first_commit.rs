@@ -2,8 +2,6 @@
 //!
 //! The model decides which replica is ready. It must have been ready without interruption, from
 //! before the primary chose its first standbys until the commit.
-use std::collections::BTreeMap;
-
 use crate::check::active_faults::is_impaired;
 use crate::engine::world::World;
 use crate::model::host::Host;
@@ -15,15 +13,6 @@ use surus_pure::config::{CrossSite, SynchronousMode};
 
 /// The time for which a new primary must wait for a ready replica.
 const WAIT_MS_MIN: Millis = 1_000;
-
-/// The replicas that each server could wait for, and the servers that are writable.
-#[derive(Debug, Default)]
-pub(crate) struct Readiness {
-    /// The time since which a replica has been ready, by the nodes of the server and the replica.
-    ready_since: BTreeMap<(usize, usize), Millis>,
-    /// The last time at which the server of each node accepted no writes.
-    unwritable_at: BTreeMap<usize, Millis>,
-}
 
 /// Records the current state. Must be called periodically.
 pub(crate) fn watch(world: &mut World) {
