@@ -64,9 +64,9 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
         return Err("Can't schedule switchover in the paused state".into());
     }
     print_consequences(client, &body, leader, at.is_some());
-    let mut force = task.force;
     let candidates = in_site(&all, task.site.as_deref());
-    let lost = slot_loss_warning(&body, &candidates, candidate.as_deref()).filter(|_| at.is_none());
+    let lost = slot_loss_warning(&body, &candidates, candidate.as_deref());
+    let force = task.force || lost.is_some();
     lost.iter().filter(|_| task.force).for_each(|text| line(text));
     if !task.force {
         print_findings(
@@ -74,10 +74,7 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
             &dry_run_path(task, Some(&named), candidate.as_deref(), at.as_deref()),
         );
         // Print a notice, not another prompt, because scripts answer patronictl's prompts in order.
-        if let Some(lost) = lost {
-            line(&lost);
-            force = true;
-        }
+        lost.iter().for_each(|text| line(text));
         let question = match &at {
             None => format!(
                 "Are you sure you want to switchover cluster {scope}, demoting current leader {named}?"
@@ -129,7 +126,7 @@ fn dry_run(client: &Client, task: &Switchover, body: &Cluster) -> Outcome {
         slot_loss_warning(body, &in_site(&all, task.site.as_deref()), task.candidate.as_deref());
     result.warnings.retain(|text| text != UnloggedTables::WARNING);
     result.warnings.extend(primary.and_then(|it| unlogged::warning(client, it, "switchover")));
-    result.warnings.extend(slots.filter(|_| at.is_none()));
+    result.warnings.extend(slots);
     result.warnings.extend(rewind_warnings(body).filter(|_| at.is_none()));
     let scheduled = body.scheduled_switchover.as_ref().map(|it| &it.at);
     let replaced =

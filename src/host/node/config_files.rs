@@ -133,7 +133,7 @@ async fn files_in_role(
     };
     let config_dir = server.config_dir().display().to_string();
     let synchronizes_slots = standby.is_some() && needs_slot_worker(context);
-    let copies_slots = standby.is_some() && needs_slot_feedback(context);
+    let gets_copies = synchronizes_slots || standby.is_some() && needs_slot_feedback(context);
     let mut rendered = settings::parameters(&settings::Server {
         scope: &context.config().scope,
         listen_addresses: &config.listen_addresses,
@@ -144,13 +144,11 @@ async fn files_in_role(
         control: &control.settings,
         standby: standby.is_some(),
         synchronous_standby_names: sync_names.as_deref(),
-        decodes: needs_logical_level(context, server, synchronizes_slots || copies_slots).await?,
+        decodes: needs_logical_level(context, server, gets_copies).await?,
         known: None,
     });
-    if synchronizes_slots {
-        settings::enable_slot_worker(&mut rendered.parameters);
-    } else if copies_slots {
-        settings::enable_feedback(&mut rendered.parameters);
+    if gets_copies {
+        settings::enable_slot_copies(&mut rendered.parameters, synchronizes_slots);
     }
     rendered.warnings.iter().for_each(|it| context.warn_once(&format!("configuration: {it}")));
     let mut used = rendered.parameters.clone();

@@ -113,6 +113,7 @@ fn missing_copy(
 ) -> Finding {
     let name = &slot.name;
     let is_direct = streams_from_leader(&snapshot.view.cluster, member);
+    let is_by_surus = is_followed && !(is_direct && slot.failover);
     let remedy = if is_direct
         && own.is_some_and(|own| blocks_worker(own, std::slice::from_ref(slot)))
     {
@@ -125,7 +126,12 @@ fn missing_copy(
             "this standby has its own slot of that name; give its consumer a slot with another \
              name, and run SELECT pg_drop_replication_slot('{name}') on this member"
         )
-    } else if is_followed && own.is_none() && !(is_direct && slot.failover) {
+    } else if is_by_surus && !slot.has_known_database() {
+        String::from(
+            "Surus cannot connect to the slot's database unless its name is UTF-8; rename the \
+             database, or add the slot to `ignore_slots`",
+        )
+    } else if is_by_surus && own.is_none() {
         let awaits_operator = !snapshot.dynamic.restarts_for_slots
             || facts.slot_copy(name) == Some(CopyState::AwaitsRestart);
         let when = match awaits_operator {

@@ -64,6 +64,8 @@ fn run(trouble: Trouble, mode: Mode) {
         "synchronous_mode": if mode == Mode::Quorum { "quorum" } else { "on" },
         "synchronous_mode_strict": mode == Mode::Strict,
         "postgresql": {"parameters": {"max_connections": 25, "wal_level": "logical"}},
+        // A slot in a database whose name is not UTF-8 gets no copy, and would block a switchover.
+        "ignore_slots": [{"type": "logical"}],
     });
     let spec = Spec { ttl_s: 10, file: json!({"bootstrap": {"dcs": dcs}}), ..Spec::default() };
     let Some(mut cluster) = Cluster::plan(spec) else { return };

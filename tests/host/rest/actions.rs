@@ -155,6 +155,8 @@ fn switchover_losing_logical_slots_requires_force() {
     );
     assert!(refusal.code == 412 && actual, "{refusal:?}");
     assert!(refusal.text.contains("copy of cdc") && refusal.text.contains("--force"));
+    let later = json!({"leader": "pg0", "scheduled_at": "2030-01-01T00:00:00+00:00"});
+    assert!(switch(&node, &later).is_err_and(|refusal| refusal.text.contains("copy of cdc")));
     let mut forced = to_pg1.clone();
     forced["force"] = true.into();
     assert!(switch(&node, &forced).is_ok());

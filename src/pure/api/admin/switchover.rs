@@ -124,7 +124,7 @@ pub fn check(
     if let Some(site) = site.as_deref().filter(|_| is_planned) {
         site::check_candidates(snapshot, &request, site, force)?;
     }
-    if is_planned && !force {
+    if action == Action::Switchover && !force {
         consumers::check_slots_ready(snapshot, &request)?;
     }
     if request.scheduled_at.is_some() && !replace {

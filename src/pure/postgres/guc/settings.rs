@@ -184,21 +184,15 @@ fn force(server: &Server, parameters: &mut Parameters) {
     }
 }
 
-/// Makes a standby synchronize the primary's failover slots. From PostgreSQL 19 on, this needs no
-/// change of `wal_level`, and therefore no restart.
-pub fn enable_slot_worker(parameters: &mut Parameters) {
-    enable_feedback(parameters);
-    enable(parameters, "sync_replication_slots");
-}
-
-/// Makes the primary retain the catalog rows that a standby's copies of logical slots need.
-pub fn enable_feedback(parameters: &mut Parameters) {
-    enable(parameters, "hot_standby_feedback");
-}
-
-fn enable(parameters: &mut Parameters, name: &str) {
-    parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));
-    parameters.insert(name.to_owned(), "on".to_owned());
+/// Makes the primary retain the catalog rows that a standby's copies of logical slots need. A
+/// standby that `synchronizes` also copies the primary's failover slots. From PostgreSQL 19 on,
+/// this needs no change of `wal_level`, and therefore no restart.
+pub fn enable_slot_copies(parameters: &mut Parameters, synchronizes: bool) {
+    let worker = synchronizes.then_some("sync_replication_slots");
+    for name in ["hot_standby_feedback"].into_iter().chain(worker) {
+        parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));
+        parameters.insert(name.to_owned(), "on".to_owned());
+    }
 }
 
 /// Raises each value below its bound in the control file, and returns the raised parameters.

@@ -94,5 +94,6 @@ fn partial_slot_from_earlier_attempt_is_replaced() {
     let state = BASE64_STANDARD.encode(slot_state::example());
     fs::write(server.data().staged("a"), state).expect("staged");
     assert_eq!(server.install_slots(&["a".into()], 9), Ok(vec!["a".into()]));
-    assert_eq!(fs::read_dir(slot_dir.join("a")).expect("the slot is installed").count(), 1);
+    assert_eq!(fs::read_dir(slot_dir.join("a")).expect("the slot is installed").count(), 2);
+    assert!(slot_dir.join("a").join(COPY_MARKER).exists());
 }
