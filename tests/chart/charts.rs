@@ -453,6 +453,7 @@ const FLOW_ALIASES: &[(&str, &str)] = &[
     ("demotion", "demote"),
     ("shutdown", "demote"),
     ("step_down", "demote"),
+    ("yield", "demote"),
 ];
 
 #[test]
