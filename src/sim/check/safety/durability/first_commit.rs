@@ -6,7 +6,7 @@ use crate::check::active_faults::is_impaired;
 use crate::engine::world::World;
 use crate::model::host::Host;
 use surus_pure::cluster::Millis;
-use surus_pure::cluster::facts::{Facts, Phase};
+use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
 use surus_pure::cluster::failover::eligibility::may_lead;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::config::{CrossSite, SynchronousMode};
@@ -68,6 +68,9 @@ fn ready_replicas(world: &World, host: &Host) -> Vec<usize> {
         let is_tagged = tags.nosync() || tags.nostream() || tags.replicatefrom().is_some();
         let is_ready = report.sql.as_ref().is_some_and(|sql| sql.in_recovery)
             && may_lead(cluster.members.get(&report.raft_id)?, Some(report)).is_ok()
+            // The set can name only a complete copy that has an ID.
+            && matches!(report.data, DataDirectory::Present { .. })
+            && report.copy != 0
             && report.contradictions.is_empty()
             && report.derived.has_quorum()
             && report.phase != Phase::Building
