@@ -17,7 +17,7 @@ use crate::postgres::Server;
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::conf::validate::{Scope, Subject};
 use crate::postgres::recovery::unlogged;
-use overrides::{check_overrides, origin_limit, take_defaults};
+use overrides::{log_overrides, operator_files, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
 use sources::RoleSettings;
 use surus_pure::cluster::facts::sql::SqlFacts;
@@ -33,6 +33,7 @@ use surus_pure::flow::node::State;
 use surus_pure::operation::Source;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::entries::{Kind, of_server};
+use surus_pure::postgres::guc::overrides::has_own_standby_names;
 use surus_pure::postgres::guc::recovery::{ignored_target, setting_in};
 use surus_pure::postgres::guc::settings;
 use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, conf_text};
@@ -131,26 +132,9 @@ async fn files_in_role(
         None => synchronous_standby_names(context, server)?,
         Some(_) => names_of_standby(context, server, &dynamic)?,
     };
-    let config_dir = server.config_dir().display().to_string();
-    let synchronizes_slots = standby.is_some() && needs_slot_worker(context);
-    let gets_copies = synchronizes_slots || standby.is_some() && needs_slot_feedback(context);
-    let mut rendered = settings::parameters(&settings::Server {
-        scope: &context.config().scope,
-        listen_addresses: &config.listen_addresses,
-        port: config.port,
-        config_dir: config_dir.trim_end_matches('/'),
-        version,
-        settings: &settings,
-        control: &control.settings,
-        standby: standby.is_some(),
-        synchronous_standby_names: sync_names.as_deref(),
-        decodes: needs_logical_level(context, server, gets_copies).await?,
-        known: None,
-    });
-    if gets_copies {
-        settings::enable_slot_copies(&mut rendered.parameters, synchronizes_slots);
-    }
-    rendered.warnings.iter().for_each(|it| context.warn_once(&format!("configuration: {it}")));
+    let mut rendered =
+        generate(context, server, (&settings, &control), standby.is_some(), sync_names.as_deref())
+            .await?;
     let mut used = rendered.parameters.clone();
     // A standby's raised limit is temporary, and is reported as a pending restart.
     used.extend(rendered.raised.iter().map(|(name, given, _)| (name.clone(), given.clone())));
@@ -166,7 +150,10 @@ async fn files_in_role(
     let subject = Subject { entries, scope: Scope::Stored, segment_bytes, base };
     let verdict = refused::check(context, server, subject).await;
     omit_refused(&mut parameters, &verdict, &[Kind::Parameter]);
-    record_rendered(context, &parameters, rendered.raised);
+    let own_files = operator_files(context, server).await;
+    let as_primary = context.settings().in_role(Role::Primary);
+    let has_own_names = own_files.as_ref().map(|files| has_own_standby_names(&as_primary, files));
+    record_rendered(context, &parameters, rendered.raised, has_own_names);
     parameters.extend(names);
     // An empty record also overrides one that came with copied or restored files.
     parameters.insert(site_record::PARAMETER.into(), context.site_record());
@@ -178,7 +165,9 @@ async fn files_in_role(
     };
     defaults.extend(role_defaults);
     used.extend(configured);
-    let keeps_own_names = check_overrides(context, server, &settings, used).await;
+    log_overrides(context, server, &settings, used, &own_files.unwrap_or_default());
+    // These names select the mode, so a value of ALTER SYSTEM must not be removed.
+    let keeps_own_names = has_own_names == Some(true) && dynamic.has_default_mode;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
     let follows = standby.is_some_and(Option::is_some);
     unlogged::restore_at_promotion(server, (&control, follows), &mut recovery)?;
@@ -198,15 +187,50 @@ async fn files_in_role(
     })
 }
 
-/// Records the parameters that PostgreSQL has accepted, and the limits that a standby must raise.
+/// Returns the parameters for `settings`, with those that Surus sets itself.
+async fn generate(
+    context: &NodeContext,
+    server: &Server,
+    (settings, control): (&PostgresSettings, &Control),
+    is_standby: bool,
+    sync_names: Option<&str>,
+) -> Result<settings::Rendered, Problem> {
+    let config = context.postgresql()?;
+    let config_dir = server.config_dir().display().to_string();
+    let synchronizes_slots = is_standby && needs_slot_worker(context);
+    let gets_copies = synchronizes_slots || is_standby && needs_slot_feedback(context);
+    let mut rendered = settings::parameters(&settings::Server {
+        scope: &context.config().scope,
+        listen_addresses: &config.listen_addresses,
+        port: config.port,
+        config_dir: config_dir.trim_end_matches('/'),
+        version: server.version().await?,
+        settings,
+        control: &control.settings,
+        standby: is_standby,
+        synchronous_standby_names: sync_names,
+        decodes: needs_logical_level(context, server, gets_copies).await?,
+        known: None,
+    });
+    if gets_copies {
+        settings::enable_slot_copies(&mut rendered.parameters, synchronizes_slots);
+    }
+    rendered.warnings.iter().for_each(|it| context.warn_once(&format!("configuration: {it}")));
+    Ok(rendered)
+}
+
+/// Records the parameters that PostgreSQL has accepted, the limits that a standby must raise, and
+/// whether the operator names synchronous standbys.
 fn record_rendered(
     context: &NodeContext,
     vetted: &Parameters,
     raised: Vec<(String, String, String)>,
+    has_own_names: Option<bool>,
 ) {
     let settings = &mut context.seen.borrow_mut().settings;
     settings.vetted = Some(vetted.clone());
     settings.raised = raised;
+    settings.has_own_standby_names = has_own_names;
 }
 
 /// Turns archiving off while a restore can still be rejected. PostgreSQL keeps the completed files

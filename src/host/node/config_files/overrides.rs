@@ -5,9 +5,8 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use surus_pure::config::PostgresSettings;
 use surus_pure::postgres::guc::inherited::{DATA_DIRECTORY, Setting};
-use surus_pure::postgres::guc::overrides::{has_own_standby_names, overrides};
+use surus_pure::postgres::guc::overrides::overrides;
 use surus_pure::postgres::guc::settings::{Parameters, default_origin_limit};
-use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
 
@@ -38,31 +37,27 @@ pub(super) async fn origin_limit(
     Ok(default_origin_limit(version, parameters, stored))
 }
 
-/// Logs each setting of the operator that the values in `used` override. Returns true if the
-/// operator's `synchronous_standby_names` may select the replication mode, and so must be kept.
-pub(super) async fn check_overrides(
+/// Returns the operator's own lines, or `None` if they cannot be read.
+pub(super) async fn operator_files(context: &NodeContext, server: &Server) -> Option<Vec<Setting>> {
+    let warn = |problem: &Problem| {
+        context
+            .warn_of_failed_query(&format!("could not check for overridden settings: {problem}"));
+    };
+    read(context, server).await.inspect_err(warn).ok()
+}
+
+/// Logs each setting of the operator that the values in `used` override.
+pub(super) fn log_overrides(
     context: &NodeContext,
     server: &Server,
     settings: &PostgresSettings,
     mut used: Parameters,
-) -> bool {
+    files: &[Setting],
+) {
     used.insert(DATA_DIRECTORY.into(), server.data_dir.display().to_string());
-    let (files, own) = match read(context, server).await {
-        Ok(files) => {
-            let own = has_own_standby_names(&context.settings().in_role(Role::Primary), &files);
-            (files, Some(own))
-        }
-        Err(problem) => {
-            let warning = format!("could not check for overridden settings: {problem}");
-            context.warn_of_failed_query(&warning);
-            (Vec::new(), None)
-        }
-    };
-    context.seen.borrow_mut().settings.has_own_standby_names = own;
-    for found in overrides(&used, settings, &files) {
+    for found in overrides(&used, settings, files) {
         context.warn_once(&format!("configuration: {found}"));
     }
-    own == Some(true) && context.dynamic().has_default_mode
 }
 
 /// Returns true if the operator has set the parameter `name` anywhere, or if that is unknown.
