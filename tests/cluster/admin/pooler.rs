@@ -197,7 +197,10 @@ pub fn without_errors(poolers: &[Pooler], change: impl FnOnce()) -> BTreeSet<u64
 /// Spec: POO-1, POO-2, POO-3, POO-4.
 #[test]
 fn planned_changes_interrupt_only_overlong_transactions() {
-    let Some((cluster, poolers)) = start(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let Some((cluster, poolers)) = start(Spec { nodes: 2, ..Spec::steady() }.in_default_mode())
+    else {
+        return;
+    };
     let (first, at) = (cluster.leader(), cluster.nodes[0].rest());
     let rows = without_errors(&poolers, || {
         let (status, text) = switch_over(&at, first, true);

@@ -57,7 +57,7 @@ fn print_pauses(log: &WriteLog, started: Instant) {
 /// Spec: ROL-1, ROL-3, ROL-6.
 #[test]
 fn rolling_restart_under_load_switches_over_once() {
-    let Some(cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let Some(cluster) = Cluster::start_all(Spec::steady().in_default_mode()) else { return };
     cluster.configure(0, &json!({"synchronous_mode": true}));
     set(&cluster, "max_connections", "120");
     let leader = cluster.leader();

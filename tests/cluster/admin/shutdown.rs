@@ -11,7 +11,7 @@ use crate::harness::{http, process};
 
 #[test]
 fn killing_all_nodes_loses_no_replicated_write() {
-    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let Some(mut cluster) = Cluster::start_all(Spec::default().in_default_mode()) else { return };
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 100);
     let leader = cluster.leader();
@@ -51,7 +51,7 @@ fn stop_and_restart_all(cluster: &mut Cluster, writers: crate::harness::writers:
 
 #[test]
 fn stopped_leader_hands_over_without_data_loss() {
-    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let Some(mut cluster) = Cluster::start_all(Spec::default().in_default_mode()) else { return };
     let writers = cluster.writers();
     wait_until("some writes", 10, || writers.acked().len() > 50);
     let old = cluster.leader();
@@ -136,7 +136,7 @@ pub fn voters(cluster: &Cluster, k: usize) -> usize {
 /// Promise P10.
 #[test]
 fn planned_stops_do_not_wait_for_frozen_replica() {
-    let Some(mut cluster) = Cluster::start_all(Spec::steady()) else { return };
+    let Some(mut cluster) = Cluster::start_all(Spec::steady().in_default_mode()) else { return };
     let writers = cluster.writers();
     let frozen = cluster.others(cluster.leader())[0];
     let marker = cluster.nodes[frozen].data().join("not_copied");
@@ -212,7 +212,11 @@ fn smart_shutdown_is_taken_over_unless_paused() {
 
 #[test]
 fn clean_restart_keeps_unlogged_rows_unless_another_member_has_led() {
-    let Some(mut cluster) = Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }) else { return };
+    let Some(mut cluster) =
+        Cluster::start_all(Spec { nodes: 2, ..Spec::steady() }.in_default_mode())
+    else {
+        return;
+    };
     let (first, count) = (cluster.leader(), "SELECT count(*) FROM cache");
     let second = 1 - first;
     let create = "CREATE UNLOGGED TABLE cache AS SELECT generate_series(1, 1000); SELECT 1";

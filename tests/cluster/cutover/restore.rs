@@ -25,7 +25,7 @@ fn start(tool: Tool, spec: Spec) -> Option<(Cluster, usize)> {
 }
 
 fn start_observed(tool: Tool) -> Option<(Cluster, usize, Observer)> {
-    let mut cluster = fixture::plan(tool, Spec::steady())?;
+    let mut cluster = fixture::plan(tool, Spec::steady().in_default_mode())?;
     isolation::equip(&cluster);
     let leader = fixture::start(&mut cluster);
     let observer = Observer::start(&cluster, leader);

@@ -102,7 +102,7 @@ fn assert_no_partial_segment(cluster: &Cluster, k: usize) {
 #[test]
 fn upgrade_is_invisible_to_pooler_clients_and_can_be_undone() {
     let dcs = json!({"bootstrap": {"dcs": {"pooler_hold_max": 120, "pooler_drain_timeout": 30}}});
-    let spec = Spec { file: dcs, ..Spec::steady() };
+    let spec = Spec { file: dcs, ..Spec::steady() }.in_default_mode();
     let Some(mut cluster) = fixture::plan(Tool::Script, spec) else { return };
     let Some((versions, new)) = link_versions(&cluster) else { return };
     let (old, to) = (major_version().expect("a version"), new.to_string());

@@ -26,7 +26,7 @@ fn has_one_replica(cluster: &Cluster) -> bool {
 /// Spec: CON-16.
 #[test]
 fn witness_replaces_third_server() {
-    let Some(mut cluster) = Cluster::plan(Spec::default()) else { return };
+    let Some(mut cluster) = Cluster::plan(Spec::default().in_default_mode()) else { return };
     cluster.remove_section(WITNESS, "postgresql");
     (0..3).for_each(|k| cluster.start(k));
     wait_until("a replica", 60, || has_one_replica(&cluster));

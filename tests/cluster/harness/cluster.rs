@@ -196,7 +196,7 @@ impl Cluster {
                     "ttl": spec.ttl_s, "loop_wait": 1, "retry_timeout": 1,
                     "maximum_lag_on_failover": 100_000_000,
                     // Many tests write while they hold back the replicas.
-                    "synchronous_mode": std::env::var_os("SURUS_TRY").is_none().then_some(false),
+                    "synchronous_mode": false,
                     "postgresql": {
                         "use_pg_rewind": spec.use_pg_rewind,
                         "use_slots": true,

@@ -26,7 +26,9 @@ fn dump_of_stopped(cluster: &Cluster, k: usize) -> serde_json::Value {
 
 #[test]
 fn recover_restores_cluster_after_losing_two_of_three() {
-    let Some(mut cluster) = Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }) else {
+    let Some(mut cluster) =
+        Cluster::start_all(Spec { ttl_s: 3, ..Spec::default() }.in_default_mode())
+    else {
         return;
     };
     let lost = cluster.leader();
