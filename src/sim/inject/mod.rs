@@ -41,9 +41,12 @@ fn record_disturbance(world: &mut World, fault: &Fault) {
 
 pub(crate) fn apply(world: &mut World, fault: Fault) {
     record_disturbance(world, &fault);
-    if targets_suspended_host(world, fault) {
-        return;
+    if !targets_suspended_host(world, fault) {
+        dispatch(world, fault);
     }
+}
+
+fn dispatch(world: &mut World, fault: Fault) {
     match fault {
         Fault::KillDaemon { .. }
         | Fault::Freeze { .. }
