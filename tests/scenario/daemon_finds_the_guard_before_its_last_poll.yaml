@@ -6,7 +6,7 @@ source: promise P8; surus sim --seed 27002001712 --nodes 2
 cluster:
   nodes: 2
   witnesses: 1
-  config: {ttl: 5, failsafe_mode: true, postgresql: {parameters: {max_connections: 2000}}}
+  config: {synchronous_mode: false, ttl: 5, failsafe_mode: true, postgresql: {parameters: {max_connections: 2000}}}
   ppm: [-199, -4900]
   wal_flush_ms_max: 5
   stream_ms_max: 400
