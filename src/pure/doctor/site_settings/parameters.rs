@@ -14,7 +14,7 @@ use crate::postgres::version::Version;
 /// The parameters that identify a server, or that Surus sets according to a server's role.
 const OF_ONE_SERVER: &str = "bonjour_name cluster_name event_source hot_standby_feedback \
     log_filename recovery_init_sync_method sync_replication_slots synchronized_standby_slots \
-    synchronous_standby_names syslog_ident wal_receiver_create_temp_slot";
+    surus.site synchronous_standby_names syslog_ident wal_receiver_create_temp_slot";
 /// The last words of the names of addresses, paths and commands.
 const LOCAL_WORDS: &str = "address addresses command conninfo dir directories directory file host \
     hostname keyfile path port";
