@@ -61,8 +61,14 @@ pub(super) async fn name_first_standbys(
     server: &Server,
     reserved: u32,
 ) -> Result<(), Problem> {
-    let is_primary = context.seen.borrow().server.sql.as_ref().is_some_and(|sql| !sql.in_recovery);
-    if is_primary || context.dynamic().synchronous_mode == SynchronousMode::Off {
+    if context.dynamic().synchronous_mode == SynchronousMode::Off {
+        return Ok(());
+    }
+    // A daemon that has resumed the promotion after a restart may not have polled yet.
+    if context.seen.borrow().server.sql.is_none() {
+        monitor::poll(context, 0).await;
+    }
+    if context.seen.borrow().server.sql.as_ref().is_some_and(|sql| !sql.in_recovery) {
         return Ok(());
     }
     let written = config_files::synchronous_standby_names(context, server)?;
