@@ -145,10 +145,22 @@ fn print_plan(
     }
     let primary = leader(body, "demotion").ok();
     let tables = primary.and_then(|primary| unlogged::warning(client, &primary, "demotion"));
-    for text in setting_warnings(&checked).into_iter().chain(tables) {
+    for text in setting_warnings(&checked).into_iter().chain(tables).chain(slot_warning(body)) {
         line(&format!("Warning: {text}"));
     }
     Ok(durability_risk(&checked))
+}
+
+/// A standby cluster has no copies of logical slots.
+fn slot_warning(body: &Cluster) -> Option<String> {
+    let names = &body.surus.logical_slots;
+    (!names.is_empty()).then(|| {
+        format!(
+            "the other site does not get these logical slots, so their consumers must be \
+             reinitialized there: {}",
+            names.join(", ")
+        )
+    })
 }
 
 fn setting_warnings(checked: &HandoverCheck) -> Vec<String> {
@@ -482,5 +494,15 @@ mod tests {
         assert!(setting_warnings(&checked(true))[0].contains("less durable"));
         let failed = typed(&json!({"not_compared": "timeout"}));
         assert!(durability_risk(&failed).is_some() && setting_warnings(&failed).len() == 1);
+    }
+
+    #[test]
+    fn plan_of_a_handover_names_the_logical_slots() {
+        let warning =
+            |slots: Value| slot_warning(&typed(&json!({"surus": {"logical_slots": slots}})));
+        assert!(
+            warning(json!(["cdc", "audit"])).is_some_and(|it| it.ends_with("there: cdc, audit"))
+        );
+        assert_eq!(warning(json!([])), None);
     }
 }

@@ -237,6 +237,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
         no_synchronous: snapshot.without_synchronous().map(Into::into),
         no_synchronous_remedy: commit_remedy(snapshot).map(Into::into),
         defaults: cluster.safe_defaults,
+        logical_slots: logical_slots(snapshot),
         rollout: rollout::status(snapshot),
         cutover: cutover::status(snapshot),
         joining: snapshot.view.joining.clone(),
@@ -316,6 +317,11 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
 fn leaders_slots<'a>(snapshot: &Snapshot<'a>) -> &'a [Slot] {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
     leader.and_then(|heard| heard.facts.sql.as_ref()).map_or(&[][..], |it| &it.slots)
+}
+
+fn logical_slots(snapshot: &Snapshot) -> Vec<String> {
+    let slots = leaders_slots(snapshot).iter().filter(|slot| !slot.physical && !slot.temporary);
+    slots.map(|slot| slot.name.clone()).collect()
 }
 
 /// Returns the names of the logical slots that this replica gets only at its next restart, which

@@ -146,6 +146,9 @@ pub struct Extension {
     /// The values of the replication keys that the dynamic configuration does not set.
     #[serde(skip_serializing_if = "is_default")]
     pub defaults: Option<SafeDefaults>,
+    /// The names of the leader's logical slots, except for temporary ones.
+    #[serde(skip_serializing_if = "is_default")]
+    pub logical_slots: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub rollout: Option<Rollout>,
     #[serde(skip_serializing_if = "is_default")]
