@@ -40,15 +40,14 @@ pub(crate) fn acknowledged_alone(world: &World, at: usize) -> Option<String> {
     }
     let replica = ready_replicas(world, host).into_iter().find(|replica| {
         let since = readiness.ready_since.get(&(at, *replica));
-        let copy = world.hosts[*replica].postgres.cluster();
         since.is_some_and(|since| *since < named_at)
-            && copy.is_some_and(|copy| copy.wal.is_prefix_of(&own.wal))
     })?;
     let (name, replica) = (&host.name, &world.hosts[replica].name);
     Some(format!("{name} acknowledges its first commits alone although {replica} can stream"))
 }
 
-/// Returns the nodes of the promotable standbys that `host` hears in a synchronous mode.
+/// Returns the nodes of the promotable standbys that `host` hears in a synchronous mode, and that
+/// need no rewind to follow it.
 fn ready_replicas(world: &World, host: &Host) -> Vec<usize> {
     let Some(core) = host.daemon.as_ref().map(|daemon| &daemon.core) else { return Vec::new() };
     let (cluster, dynamic, now) = (core.cluster(), core.dynamic(), world.ctx.now);
@@ -75,6 +74,7 @@ fn ready_replicas(world: &World, host: &Host) -> Vec<usize> {
             && report.derived.has_quorum()
             && report.phase != Phase::Building
             && !is_tagged
+            && replica.postgres.cluster()?.wal.is_prefix_of(&host.postgres.cluster()?.wal)
             && replica.postgres.responds()
             && world.is_of_this_cluster(replica)
             && !is_impaired(replica, now);
