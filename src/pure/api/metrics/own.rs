@@ -69,7 +69,8 @@ pub(super) fn own(page: &mut Page, snapshot: &Snapshot, files: &[(&'static str, 
 fn commits(page: &mut Page, snapshot: &Snapshot) {
     let lacks_standby = snapshot.without_synchronous().is_some();
     let (is_blocked, waits) = (snapshot.commits_are_blocked(), snapshot.commits_wait());
-    let help = "1 if synchronous mode is on but commits do not wait for any standby.";
+    let help = "1 if synchronous mode is on but commits do not wait for any standby. 0 in a \
+                cluster with one server.";
     page.flag("surus_commits_unprotected", help, lacks_standby && !is_blocked && !waits);
     let help = "1 if a commit has waited 2 s for a standby, or strict synchronous mode has none.";
     page.flag(
