@@ -22,6 +22,20 @@ pub fn commits_may_wait_for(name: &str, cluster: &ClusterState, dynamic: &Dynami
         || dynamic.synchronous_mode_strict && standbys.is_empty()
 }
 
+/// Returns true if commits may wait for the standby `name`, which is not connected to its `leader`.
+/// A connected standby confirms commits, whichever of its steps fails.
+pub fn commits_await(
+    name: &str,
+    cluster: &ClusterState,
+    dynamic: &Dynamic,
+    leader: Option<&Facts>,
+) -> bool {
+    let mut senders =
+        leader.and_then(|it| it.sql.as_ref()).into_iter().flat_map(|it| &it.replication);
+    commits_may_wait_for(name, cluster, dynamic)
+        && !senders.any(|row| row.application_name.eq_ignore_ascii_case(name))
+}
+
 fn should_accept_writes(cluster: &ClusterState, dynamic: &Dynamic) -> bool {
     !cluster.only_follows(dynamic) || dynamic.leaves_standby
 }

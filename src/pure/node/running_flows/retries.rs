@@ -6,7 +6,7 @@
 mod sync_step;
 
 use crate::backoff::LONGEST_DELAY_MS;
-use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
+use crate::backoff::outage::{commits_await, lacks_primary};
 use crate::chart::Name;
 use crate::cluster::Millis;
 use crate::cluster::facts::Facts;
@@ -80,11 +80,8 @@ impl Circumstances {
         // Strict mode keeps a lost standby in the set, but any other replica would replace it.
         let lacks_standby = cluster.waits_from_the_start(dynamic)
             && leader_sql.is_some_and(waits_for_absent_standbys);
-        // A connected standby confirms commits, whichever of its steps fails.
-        let mut senders = leader_sql.into_iter().flat_map(|sql| &sql.replication);
-        let is_connected = senders.any(|row| row.application_name.eq_ignore_ascii_case(name));
-        let is_awaited = !is_connected && commits_may_wait_for(name, cluster, dynamic);
-        let blocks_commits = !is_outage && (lacks_standby || is_awaited);
+        let blocks_commits =
+            !is_outage && (lacks_standby || commits_await(name, cluster, dynamic, leader));
         let mut circumstances = Circumstances {
             reloads,
             config_version: situation.cluster.config_version,

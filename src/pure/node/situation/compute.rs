@@ -8,7 +8,7 @@ use super::{
     HandOver, KnownCluster, LeaseStatus, LocalServer, Policy, Preparation, Requests, Situation,
     Sources, SyncStatus,
 };
-use crate::backoff::outage::{commits_may_wait_for, lacks_primary};
+use crate::backoff::outage::{commits_await, lacks_primary};
 use crate::cluster::RaftId;
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::eligibility::{Candidate, Election};
@@ -110,7 +110,7 @@ fn pause_ends(s: &Sources) -> bool {
 fn known_cluster(s: &Sources, lease: &LeaseStatus) -> KnownCluster {
     let is_ours = s.cluster.lease.as_ref().is_some_and(|known| known.holder == s.own);
     let leader = s.cluster.lease.as_ref().and_then(|known| s.fresh(known.holder));
-    let is_needed = |name| commits_may_wait_for(name, s.cluster, s.dynamic);
+    let is_needed = |name| commits_await(name, s.cluster, s.dynamic, leader);
     KnownCluster {
         awaits_member: lacks_primary(s.cluster, s.dynamic, leader)
             || s.cluster.name_of(s.own).is_some_and(is_needed),
