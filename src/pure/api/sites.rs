@@ -126,12 +126,21 @@ impl<'a> Survivors<'a> {
     /// Returns true if more synchronous standbys survive than may lack a commit.
     fn have_complete_standby(&self, snapshot: &Snapshot) -> bool {
         let Some(sync) = &snapshot.view.cluster.sync else { return false };
-        let has_its_copy = |name: &&String| {
+        let is_complete = |name: &&String| {
             let known = sync.copies.get(*name);
-            self.named(name).is_some_and(|it| known.is_none_or(|copy| *copy == it.facts.copy))
+            let reaches = |it: &Survivor, (timeline, lsn)| {
+                it.facts
+                    .sql
+                    .as_ref()
+                    .is_some_and(|sql| sql.timeline >= timeline && sql.position() >= lsn)
+            };
+            self.named(name).is_some_and(|it| {
+                known.is_none_or(|copy| *copy == it.facts.copy)
+                    && sync.floor.is_none_or(|floor| reaches(it, floor))
+            })
         };
         snapshot.dynamic.synchronous_mode != SynchronousMode::Off
-            && sync.sync_standby.iter().filter(has_its_copy).count() > sync.quorum as usize
+            && sync.sync_standby.iter().filter(is_complete).count() > sync.quorum as usize
     }
 
     /// Returns false if strict mode would find no synchronous standby for `leader`.

@@ -47,7 +47,7 @@ impl Replica {
         let (cluster, dynamic) = (&self.cluster, &self.dynamic);
         let leader = cluster.lease.as_ref().and(Some(&self.leader));
         self.situation.cluster.awaits_member =
-            lacks_primary(cluster, dynamic, leader) || commits_may_wait_for("b", cluster, dynamic);
+            lacks_primary(cluster, dynamic, leader) || commits_await("b", cluster, dynamic, leader);
         let (now, reloads) = (self.now, self.reloads);
         let around = Surroundings { now, name: "b", reloads, cluster, dynamic, leader };
         self.watch.observe(&self.situation, around);
