@@ -16,6 +16,7 @@ use super::lease_grant;
 use crate::check::active_faults::is_impaired;
 use crate::check::connected_peers;
 use crate::check::pause_account::Cause;
+use crate::check::safety::switchover;
 use crate::driver::facts;
 use crate::engine::context::NO_NODE;
 use crate::engine::world::World;
@@ -162,6 +163,8 @@ fn has_successor(world: &World, state: &ClusterState, holder: &Host, others: &[&
     let all: Vec<Facts> = others.iter().map(|host| facts_of(world, host)).collect();
     let named = state.failover.as_ref().and_then(|request| request.candidate.as_deref());
     let named = switchover(holder).and_then(|(_, successor)| successor.as_deref()).or(named);
+    // The flow replaces a successor that does not become ready.
+    let named = switchover::switchover(holder).and_then(|it| it.candidate.as_deref()).or(named);
     let end = (cluster.wal.timeline(), cluster.wal.lsn());
     let has_all = |name| receiver(state, |id| all.iter().find(|it| it.raft_id == *id), name, end);
     has_all(named).is_some() && has_all(None).is_some()

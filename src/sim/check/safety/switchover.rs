@@ -79,7 +79,7 @@ fn waits_too_long(host: &Host) -> Option<String> {
 }
 
 /// Returns the switchover that this node is performing.
-fn switchover(host: &Host) -> Option<&Switchover> {
+pub(crate) fn switchover(host: &Host) -> Option<&Switchover> {
     let machine = host.daemon.as_ref()?.flows.last()?.frame.machine();
     machine.as_any().downcast_ref::<Machine<Switchover>>().map(Machine::knowledge)
 }
