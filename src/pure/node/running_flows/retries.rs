@@ -11,6 +11,7 @@ use crate::chart::Name;
 use crate::cluster::Millis;
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
+use crate::cluster::standby_cluster::repair::is_under_repair;
 use crate::cluster::state::ClusterState;
 use crate::cluster::sync::waits_for_absent_standbys;
 use crate::config::Dynamic;
@@ -61,6 +62,8 @@ struct Circumstances {
     /// The last known timeline of another member that leads. It changes when a standby leader has
     /// been repaired, which its replicas have to await.
     leader_timeline: u32,
+    /// True during that repair. A new copy shows its timeline before the repair has ended.
+    is_leader_under_repair: bool,
     /// True if the next attempt may end an outage (P10) or stop a second primary (P1).
     is_urgent: bool,
     /// True if there is a primary, but its commits may wait for this member.
@@ -92,6 +95,7 @@ impl Circumstances {
             upstream: None,
             remote_timeline: situation.standby.remote_timeline,
             leader_timeline: leader_sql.map_or(0, |sql| sql.timeline),
+            is_leader_under_repair: leader.is_some_and(|it| it.name != name && is_under_repair(it)),
             is_urgent: situation.cluster.awaits_member || blocks_commits || may_write,
             blocks_commits,
         };
