@@ -106,6 +106,10 @@ fn commands_without_a_cluster_keep_their_exit_codes() {
     }
 }
 
+/// Scenarios that expect a loss or an outage that this version prevents.
+const OUTDATED: [&str; 2] =
+    ["/slot_of_an_application.yaml", "/cut_off_as_it_leads_after_the_other_site.yaml"];
+
 /// Applies the upgrade step for a scenario that relies on asynchronous replication to a copy of
 /// `file` in `dir`, and returns the path of that copy.
 fn with_mode(file: &str, dir: &Path) -> String {
@@ -131,7 +135,7 @@ fn charts_and_scenarios_are_still_accepted() {
         (release.files("statecharts", ".json"), ["chart", "check"]),
         (release.files("tests/scenario", ".yaml"), ["sim", "--scenario"]),
     ] {
-        for file in files {
+        for file in files.into_iter().filter(|it| !OUTDATED.iter().any(|name| it.ends_with(name))) {
             let used =
                 if command[0] == "sim" { with_mode(&file, dir.path()) } else { file.clone() };
             let check = |program: &Path| run(program, dir.path(), &[command[0], command[1], &used]);
