@@ -93,7 +93,7 @@ struct RelevantSqlFacts<'a> {
     replication_state: Option<&'a str>,
     synchronous_standby_names: &'a str,
     names_are_ours: bool,
-    walsenders: usize,
+    walsenders: Vec<&'a str>,
 }
 
 impl RelevantFacts<'_> {
@@ -106,7 +106,7 @@ impl RelevantFacts<'_> {
             replication_state: sql.replication_state.as_deref(),
             synchronous_standby_names: &sql.synchronous_standby_names,
             names_are_ours: sql.names_are_ours,
-            walsenders: sql.replication.len(),
+            walsenders: sql.replication.iter().map(|row| &*row.application_name).collect(),
         });
         RelevantFacts {
             name: &facts.name,
