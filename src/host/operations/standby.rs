@@ -62,9 +62,9 @@ pub async fn stop_streaming(context: &Rc<NodeContext>) -> Result<Report, Problem
 /// Ends the stream of a standby whose files name no upstream, so that it confirms no further commit
 /// of an earlier leader.
 ///
-/// PostgreSQL may still start a WAL receiver with the old settings. A receiver is visible before it
-/// reads the password file, so one that appears later cannot log in. Following a member writes its
-/// password again.
+/// PostgreSQL may still start a WAL receiver with the old settings. A receiver reads the password
+/// file only after its process has started, so a later receiver cannot log in. The password is
+/// written again when this standby follows that member.
 pub(super) async fn stop_confirming(context: &NodeContext, server: &Server) -> Result<(), Problem> {
     let (view, config) = (context.view(), context.postgresql()?);
     let sets = std::iter::successors(view.cluster.sync.as_ref(), |set| set.before.as_deref());

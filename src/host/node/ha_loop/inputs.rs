@@ -94,7 +94,7 @@ pub(super) fn build(context: &NodeContext, stops: Stops) -> Built {
     built
 }
 
-/// Ends the standby's sleep between two attempts to connect. After a failure, it ends by itself.
+/// Makes the standby reconnect now. If the signal fails, PostgreSQL retries after its usual delay.
 fn reconnect(context: &NodeContext) {
     let wake = || {
         let pid = context.seen.borrow().server.sql.as_ref()?.recovery_pid;

@@ -17,7 +17,7 @@ impl UnloggedTables {
     pub const WARNING: &str =
         "the primary has unlogged tables with rows, which a switchover empties";
 
-    /// Counts the table `name`, and keeps the name if there is room.
+    /// Counts the table `name`, and stores its name unless the list is full.
     pub fn add(&mut self, name: String) {
         self.count += 1;
         if self.tables.len() < Self::NAMES_MAX {

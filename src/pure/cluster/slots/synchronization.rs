@@ -76,8 +76,8 @@ impl Synchronization {
         !self.by_postgresql.is_empty()
     }
 
-    /// Returns true if this standby needs `hot_standby_feedback` for undeclared slots. A member
-    /// that `never_leads` has no copies, but passes on the feedback of its own standbys.
+    /// Returns true if this standby needs `hot_standby_feedback` for undeclared slots. If the member
+    /// cannot be promoted (`never_leads`), it needs the setting only for its cascading standbys.
     pub fn needs_feedback(&self, never_leads: bool) -> bool {
         self.has_undeclared && (!never_leads || self.is_upstream)
     }

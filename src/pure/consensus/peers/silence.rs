@@ -1,10 +1,10 @@
-//! Finds the members that no voter hears, so that a primary can give up a lost standby before its
-//! report expires.
+//! Finds the members that no voter can reach, so that a primary can remove a lost standby from the
+//! synchronous set before the standby's report expires.
 //!
-//! Every node reports the members that it has not heard for [`SILENCE_MS`]. That time counts only
-//! while the node hears a majority of the voters. A node that was cut off, frozen or restarted
-//! therefore suspects no member because of its own absence. A release that reports no such members
-//! appears to hear all of them.
+//! Every node reports the members that have sent it no message for [`SILENCE_MS`]. That time counts
+//! only while the node receives messages from a majority of the voters. A node's own partition,
+//! freeze or restart therefore makes no member suspect. Surus 0.10.0 sends no such report, and is
+//! assumed to reach every member.
 use super::gossip::Gossip;
 use crate::cluster::{Millis, RaftId};
 use crate::config::POLL_MS_MAX;
@@ -121,7 +121,7 @@ mod tests {
         let of_witness =
             |unheard: &[RaftId]| lost_at(&[1, 2, 3], |id, _| (id == 3).then(|| unheard.to_vec()));
         assert_eq!(of_witness(&[2]), Some(SILENCE_MS));
-        assert_eq!(of_witness(&[]), None, "the witness hears it, or runs 0.10.0");
+        assert_eq!(of_witness(&[]), None, "the witness reaches node 2 or runs 0.10.0");
         assert_eq!(lost_at(&[1, 2, 3], |_, _| Some(vec![2])), None, "the holder hears it");
         let without_5 = |unheard: &[RaftId]| {
             lost_at(&[1, 2, 3, 4, 5], |id, _| [3, 4].contains(&id).then(|| unheard.to_vec()))

@@ -1,4 +1,4 @@
-//! Compares the settings of a primary site with those that its standby site has after a handover.
+//! Compares a primary site's settings with the settings that would apply after a handover.
 //!
 //! The sites have separate Raft groups, so each site is described by one of its PostgreSQL servers.
 //! A description contains secrets. A [`Difference`] contains none.
