@@ -166,8 +166,8 @@ async fn files_in_role(
     defaults.extend(role_defaults);
     used.extend(configured);
     log_overrides(context, server, &settings, used, &own_files.unwrap_or_default());
-    // These names select the mode, so a value of ALTER SYSTEM must not be removed.
-    let keeps_own_names = has_own_names == Some(true) && dynamic.has_default_mode;
+    // Such names select the mode. A value of ALTER SYSTEM also stays if the files are unreadable.
+    let keeps_own_names = has_own_names != Some(false) && dynamic.has_default_mode;
     keep_delay_instead_of_target(context, server, &settings, &mut recovery)?;
     let follows = standby.is_some_and(Option::is_some);
     unlogged::restore_at_promotion(server, (&control, follows), &mut recovery)?;
