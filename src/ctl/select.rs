@@ -8,6 +8,7 @@ use super::render::table::{self, line};
 use super::render::terminal::printable;
 use surus_pure::api::bodies::cluster::{Cluster, Row};
 use surus_pure::input::is_invisible;
+use surus_pure::quoting::{CommandLine, option};
 
 /// One member of the listing.
 #[derive(Clone, Debug)]
@@ -37,8 +38,8 @@ pub fn cluster_for_switch(client: &Client, named: Option<&str>) -> Outcome<(Stri
     };
     let text = match body.members.iter().any(|row| row.name == named) {
         true => format!(
-            "{named} cluster doesn't have any members; to promote the member {named}, specify \
-             `--candidate {named}`"
+            "{named} cluster doesn't have any members; to promote the member {named}, specify `{}`",
+            option("--candidate", named)
         ),
         false => unknown_cluster(named, &scope, &body),
     };
@@ -50,7 +51,8 @@ fn unknown_cluster(named: &str, scope: &str, body: &Cluster) -> String {
     let hint = match all(body).iter().any(|member| member.name == named) {
         true => {
             format!(
-                "{named} is a member of {scope}; specify the cluster name first: `{scope} {named}`"
+                "{named} is a member of {scope}; specify the cluster name first: `{}`",
+                CommandLine::default().operand(scope).operand(named)
             )
         }
         false => format!("this cluster is named {scope}"),

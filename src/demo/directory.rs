@@ -20,6 +20,7 @@ use surus_host::os::disk_space::DiskSpace;
 mod files;
 
 use files::{create_files, remove_cluster};
+use surus_pure::quoting::option;
 
 /// The marker file. It stores the cluster's plan and is locked by the running demo.
 const MARKER: &str = ".surus-demo";
@@ -79,7 +80,7 @@ impl DemoDir {
     /// Returns the `surus demo` argument that selects this directory; empty for the default.
     pub fn dir_argument(&self) -> String {
         let dir = self.plan.dir.display();
-        if self.default_dir { String::new() } else { format!(" --dir {dir}") }
+        if self.default_dir { String::new() } else { format!(" {}", option("--dir", dir)) }
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use surus_pure::quoting::{option, shell_word};
 
 /// Maximum number of nodes. More nodes would need wider gaps between the three port ranges.
 pub const NODES_MAX: u16 = 9;
@@ -99,13 +100,13 @@ impl Plan {
             (0..self.nodes).map(|k| self.ports_of(k).postgresql.to_string()).collect();
         format!(
             "Try:  psql \"host={hosts} port={} user=postgres password={} dbname=postgres \
-             target_session_attrs=read-write\"\n      {} ctl -c {} list\n      \
+             target_session_attrs=read-write\"\n      {} ctl {} list\n      \
              open http://127.0.0.1:{}/ui/ in a browser\n      \
              and kill any process you like.",
             ports.join(","),
             self.passwords.superuser,
             program(),
-            self.config("n1").display(),
+            option("-c", self.config("n1").display()),
             self.ports_of(self.nodes.saturating_sub(1)).rest,
         )
     }
@@ -166,7 +167,7 @@ impl Plan {
 
 /// Returns the path by which this program was run, because `scripts/demo` does not put it on PATH.
 pub fn program() -> String {
-    std::env::args().next().unwrap_or_else(|| "surus".into())
+    shell_word(&std::env::args().next().unwrap_or_else(|| "surus".into()))
 }
 
 fn login(username: &str, password: &str) -> Value {

@@ -22,6 +22,7 @@ pub mod node;
 pub mod operation;
 pub mod postgres;
 pub mod problem;
+pub mod quoting;
 pub mod random;
 pub mod replay;
 pub mod shared;

@@ -15,6 +15,7 @@ use clap::Args;
 use self::hosts::Host;
 use self::template::{Cluster, Passwords};
 use crate::ctl::{self, Stop};
+use surus_pure::quoting::CommandLine;
 
 /// Arguments of `surus init`.
 #[derive(Args, Debug)]
@@ -96,9 +97,9 @@ fn write(dir: &Path, text: &str) -> io::Result<()> {
 
 fn next_steps(output: &Path, hosts: &[Host], data_dir: &str) -> String {
     let copy = |host: &Host| {
-        let file = output.join(&host.name).join("surus.yml").display().to_string();
-        let file = shlex::try_quote(&file).unwrap_or_default();
-        format!("    scp {file} root@{}:/etc/surus/\n", host.uri_address())
+        let file = output.join(&host.name).join("surus.yml");
+        let target = format!("root@{}:/etc/surus/", host.uri_address());
+        format!("    {}\n", CommandLine::new("scp").operand(file.display()).operand(target))
     };
     let copies: String = hosts.iter().map(copy).collect();
     let warning = match hosts.len() {

@@ -22,6 +22,7 @@ const SHARED: &[&str] = &[
     "pure/backoff",
     "pure/input",
     "pure/problem",
+    "pure/quoting",
     "host/log",
     "host/os",
     "host/progress",

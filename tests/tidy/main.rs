@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+mod advice;
 mod conformance;
 mod demo;
 mod dependencies;

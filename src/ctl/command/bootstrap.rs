@@ -24,13 +24,11 @@ use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Dynamic,
 use surus_pure::postgres::guc::recovery::restored;
 use surus_pure::postgres::guc::settings::conf_settings;
 use surus_pure::problem::Problem;
+use surus_pure::quoting::shell_word;
 
 const MIB: u64 = 1 << 20;
 /// Disk space for an empty cluster, its initial WAL and a few more segments.
 const INITDB_MIB: u64 = 100;
-
-/// Characters, besides letters and digits, that need no quotes in a shell.
-const SHELL_SAFE_CHARS: &str = "-_=/.:,@%+";
 
 #[derive(Subcommand)]
 pub enum BootstrapCommand {
@@ -110,15 +108,7 @@ fn limit(key: &str, seconds: Option<u64>) -> String {
 
 /// Formats the arguments with shell quoting and with secrets redacted.
 fn argv(args: &[String]) -> String {
-    let quoted = args.iter().map(|arg| {
-        let arg = redacted_text(arg);
-        if !arg.is_empty()
-            && arg.chars().all(|c| c.is_ascii_alphanumeric() || SHELL_SAFE_CHARS.contains(c))
-        {
-            return arg;
-        }
-        shlex::try_quote(&arg).map_or_else(|_| arg.clone(), |text| text.into_owned())
-    });
+    let quoted = args.iter().map(|arg| shell_word(&redacted_text(arg)));
     // Redact the joined line too, because a secret may be the argument that follows its option.
     format!("  argv: {}", redacted_text(&quoted.collect::<Vec<_>>().join(" ")))
 }

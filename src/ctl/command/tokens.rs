@@ -16,6 +16,7 @@ use surus_pure::api::format::units;
 use surus_pure::cluster::membership::tokens::TokenRole;
 use surus_pure::config::JoinToken;
 use surus_pure::problem::ResultExt;
+use surus_pure::quoting::ctl;
 
 const COLUMNS: [Column; 5] = [
     Column::left("Token"),
@@ -31,10 +32,10 @@ pub fn token(client: &Client, task: &Token) -> Outcome {
             let (token, issuers) = issue(client, wanted)?;
             line(&token.text());
             eprintln!(
-                "Set this token as raft.token in the configuration file of the joining node, \
-                 which then needs no raft.password. The token is valid until {}; revoke it with \
-                 `token revoke {}`.",
-                issuers.until, issuers.id
+                "Set this token as raft.token in the configuration file of the joining node, which \
+                 then needs no raft.password. The token is valid until {}; revoke it with `{}`.",
+                issuers.until,
+                ctl("token revoke").operand(&issuers.id)
             );
             Ok(())
         }

@@ -12,6 +12,7 @@ use surus_host::os::fs::Files;
 use surus_pure::config::redact::redacted;
 use surus_pure::config::{Config, Fault, Reading};
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::CommandLine;
 
 /// Prints every error and warning with its key and line. Returns exit code 1 on errors, else 0.
 ///
@@ -94,11 +95,14 @@ pub(crate) fn check_readable(config: &Config, path: &Path) -> Result<(), Problem
     let Some(own) = &config.postgresql else { return Ok(()) };
     let account = Account::for_data_dir(&own.data_dir)?;
     let opened = Files::of(account.as_ref()).as_postgres_user(|| std::fs::File::open(path));
-    let path = path.display();
+    let (path, group) =
+        (path.display(), account.as_ref().map_or("postgres", |it| it.name.as_str()));
     opened.map(drop).map_err(|error| {
         problem!(
             "PostgreSQL's OS user, as which the service runs, could not read {path}: {error}; run \
-             `chgrp postgres {path}` and `chmod 640 {path}`"
+             `{}` and `{}`",
+            CommandLine::new("chgrp").operand(group).operand(&path),
+            CommandLine::new("chmod").operand(640).operand(&path)
         )
     })
 }

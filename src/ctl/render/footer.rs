@@ -8,6 +8,7 @@ use surus_pure::api::bodies::diagnosis::{Cause, Diagnosis};
 use surus_pure::api::format::strip_output::OUTPUT_MARKERS;
 use surus_pure::cluster::facts::BuildProgress;
 use surus_pure::cluster::progress::StepReport;
+use surus_pure::quoting::option;
 
 /// Returns the lines to print below the member table.
 pub fn footers(body: &Cluster) -> Vec<String> {
@@ -26,8 +27,8 @@ pub fn footers(body: &Cluster) -> Vec<String> {
     if let Some(leader) = &surus.resume_waits_for {
         lines.push(format!(
             " Resume waits for {leader}, the leader, whose PostgreSQL may still be running; start \
-             its daemon, or verify that PostgreSQL is stopped there and resume with \
-             --leader-is-down {leader}"
+             its daemon, or verify that PostgreSQL is stopped there and resume with {}",
+            option("--leader-is-down", leader)
         ));
     }
     for text in &surus.parallel_primaries {

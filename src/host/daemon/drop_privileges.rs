@@ -24,6 +24,7 @@ use crate::os::fs::Files;
 use crate::state_files;
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt};
+use surus_pure::quoting::CommandLine;
 
 /// The resource limits that the guard needs, as in docs/surus.service: locked memory in bytes, and
 /// 20 minus its nice value.
@@ -97,9 +98,9 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
     let files = Files::of(Some(account));
     let found = files.as_postgres_user(|| foreign_file(state, account.uid));
     if let Some(file) = found.unwrap_or_else(|_| Some(state.clone())) {
-        let (name, state) = (&account.name, state.display());
+        let chown = CommandLine::new("chown -R").operand(&account.name).operand(state.display());
         return Some(format!(
-            "{} has a different owner (run `chown -R {name} {state}` while the daemon is stopped)",
+            "{} has a different owner (run `{chown}` while the daemon is stopped)",
             file.display()
         ));
     }
@@ -113,8 +114,9 @@ fn obstacle(config: &Config, path: &Path, account: &Account) -> Option<String> {
         return Some(format!("only root may listen on port {port}"));
     }
     if let Some(log) = unwritable_log(config.log.dir.as_deref(), files) {
-        let (name, log) = (&account.name, log.display());
-        return Some(format!("only root may write to {log} (`chown {name} {log}`)"));
+        let log = log.display();
+        let chown = CommandLine::new("chown").operand(&account.name).operand(&log);
+        return Some(format!("only root may write to {log} (`{chown}`)"));
     }
     let device = &config.watchdog.device;
     // A witness does not open the watchdog.

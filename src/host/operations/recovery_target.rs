@@ -28,6 +28,7 @@ use surus_pure::postgres::restore::server_log::{Pause, latest_pause};
 use surus_pure::postgres::state::PgState;
 use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::CommandLine;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of rejected logins after which the rejection is returned as the error.
@@ -159,10 +160,8 @@ fn hint(
         );
     }
     if is_stalled && server.files().exists(&server.data_dir.join("standby.signal")) == Ok(true) {
-        let dir = server.data_dir.display();
-        return format!(
-            "standby.signal exists, so only a promotion ends recovery: pg_ctl promote -D {dir}"
-        );
+        let promote = CommandLine::new("pg_ctl promote").option("-D", server.data_dir.display());
+        return format!("standby.signal exists, so only a promotion ends recovery: {promote}");
     }
     String::new()
 }

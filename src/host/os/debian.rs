@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use super::fs::Files;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::problem::Problem;
+use surus_pure::quoting::CommandLine;
 
 const DEFAULT_PORT: u16 = 5432;
 
@@ -25,8 +26,9 @@ impl Cluster {
     pub(crate) fn remedy(&self) -> String {
         let Cluster { version, name, dir, .. } = self;
         format!(
-            "if its data is not needed, run `pg_dropcluster --stop {version} {name}`; otherwise \
-             stop it and write `manual` to {}/start.conf",
+            "if its data is not needed, run `{}`; otherwise stop it and write `manual` to \
+             {}/start.conf",
+            CommandLine::new("pg_dropcluster --stop").operand(version).operand(name),
             dir.display()
         )
     }

@@ -9,6 +9,7 @@ use super::{Answer, arbiter, sites};
 use crate::cluster::state::Member;
 use crate::cluster::{Millis, RaftId};
 use crate::config::{HostPort, SynchronousMode};
+use crate::quoting::ctl;
 use crate::view::View;
 
 mod removal;
@@ -196,8 +197,8 @@ fn dead_voters_message(dead: &[String], can_replace: bool) -> String {
         (1, false) => format!("{names} is unreachable"),
         (_, false) => format!("{names} are unreachable"),
         (1, true) => format!(
-            "{names} is unreachable but still a voter: bring it back, or add a member and run \
-             `surus ctl members replace {names} --with NEW`"
+            "{names} is unreachable but still a voter: bring it back, or add a member and run `{}`",
+            ctl("members replace").operand(&names).flags("--with NEW")
         ),
         (_, true) => format!(
             "{names} are unreachable but still voters: bring them back, or add members and run \

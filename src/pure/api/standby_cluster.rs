@@ -17,6 +17,7 @@ use crate::cluster::state::peers::{Change, Peer};
 use crate::cluster::state::{ClusterState, PromotionOrder};
 use crate::config::HostPort;
 use crate::postgres::wal::lsn::Lsn;
+use crate::quoting::ctl;
 
 /// Returns the remote, its problems and the unmet promotion conditions. A demoted cluster also
 /// includes its handover token. Returns `None` for a primary cluster.
@@ -119,8 +120,8 @@ pub fn advice_to_rebuild_leader(snapshot: &Snapshot) -> String {
     };
     let (scope, name) = (&snapshot.config.scope, snapshot.view.cluster.leader().unwrap_or("NAME"));
     format!(
-        "{first}run `surus ctl reinit {scope} {name}`, and repeat that for each replica that does \
-         not follow afterwards"
+        "{first}run `{}`, and repeat that for each replica that does not follow afterwards",
+        ctl("reinit").operand(scope).operand(name)
     )
 }
 

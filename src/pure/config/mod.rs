@@ -52,7 +52,7 @@ pub use section::site::CrossSite;
 pub use section::tags::Tags;
 pub use value::host_port::{HostPort, NotAnAddress, is_loopback};
 pub use value::join_token::JoinToken;
-pub use value::shell_words::{quote as quote_word, split as command_words};
+pub use value::shell_words::split as command_words;
 
 /// Returns the keys of the section at `path`, for tests that cover every key.
 #[cfg(feature = "testing")]

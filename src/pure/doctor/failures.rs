@@ -1,6 +1,7 @@
 //! Findings that give the cause of a member's failure. Only that member's node knows the cause.
 use super::{Finding, Severity, warning};
 use crate::config::Config;
+use crate::quoting::ctl;
 
 /// Returns the finding for a recent crash of the postmaster or of one of its children.
 pub fn crashed(message: &str) -> Finding {
@@ -17,9 +18,9 @@ pub fn damaged_pages(config: &Config, databases: &str) -> Finding {
     );
     let remedy = format!(
         "check the storage; PostgreSQL's log names the files. If another member is intact, make it \
-         the primary with a switchover, and run `surus ctl reinit {} {}`. After a repair in place, \
-         run SELECT pg_stat_reset() in each of these databases",
-        config.scope, config.name
+         the primary with a switchover, and run `{}`. After a repair in place, run SELECT \
+         pg_stat_reset() in each of these databases",
+        ctl("reinit").operand(&config.scope).operand(&config.name)
     );
     warning("damaged_pages", text, remedy)
 }

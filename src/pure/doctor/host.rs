@@ -2,6 +2,7 @@
 use super::guard::GuardFacts;
 use super::memory::Memory;
 use super::{Finding, Severity, warning};
+use crate::quoting::CommandLine;
 
 pub(super) const DAY_S: i64 = 24 * 3600;
 /// A certificate with fewer days of validity left is reported. Automatic renewal happens earlier.
@@ -117,7 +118,7 @@ pub fn host_unseen() -> Finding {
 /// Reports configuration files with weak permissions. Only administrators may see these findings.
 pub fn exposed(host: Option<&HostFacts>) -> Vec<Finding> {
     let messages = host.into_iter().flat_map(|host| &host.exposed);
-    let remedy = "run this chmod command on the file";
+    let remedy = "run this chmod command";
     messages.map(|text| warning("exposed_file", text, remedy)).collect()
 }
 
@@ -197,13 +198,17 @@ fn archive(host: &HostFacts) -> Option<Finding> {
     Some(warning("archive_fails", text, remedy))
 }
 
+fn edit_unit(name: &str, setting: &str) -> String {
+    let edit = CommandLine::new("systemctl edit").operand(name);
+    format!("run `{edit}` and set {setting} in the [Service] section")
+}
+
 fn kill_mode(host: &HostFacts) -> Option<Finding> {
     let Service { name, kill_mode, .. } = host.service.as_ref()?;
     let text = format!(
         "systemd kills PostgreSQL whenever the daemon exits (KillMode={kill_mode} in {name})"
     );
-    let remedy =
-        format!("run `systemctl edit {name}` and set KillMode=process in the [Service] section");
+    let remedy = edit_unit(name, "KillMode=process");
     let kills = ["control-group", "mixed"].contains(&kill_mode.as_str());
     kills.then(|| warning("kill_mode", text, remedy))
 }
@@ -215,8 +220,7 @@ fn oom_policy(host: &HostFacts) -> Option<Finding> {
         "systemd stops the daemon and PostgreSQL when a single session runs out of memory \
          (OOMPolicy={oom_policy} in {name})"
     );
-    let remedy =
-        format!("run `systemctl edit {name}` and set OOMPolicy=continue in the [Service] section");
+    let remedy = edit_unit(name, "OOMPolicy=continue");
     let stops = ["stop", "kill"].contains(&oom_policy.as_str());
     stops.then(|| warning("oom_policy", text, remedy))
 }
@@ -225,10 +229,8 @@ fn service_type(host: &HostFacts) -> Option<Finding> {
     let Service { name, kind, .. } = host.service.as_ref()?;
     let text =
         format!("systemd considers the daemon started before it is ready (Type={kind} in {name})");
-    let remedy = format!(
-        "run `systemctl edit {name}` and set Type=notify in the [Service] section; the change \
-         takes effect at the next start"
-    );
+    let remedy =
+        format!("{}; the change takes effect at the next start", edit_unit(name, "Type=notify"));
     let early = !kind.starts_with("notify");
     early.then(|| Finding::new(Severity::Info, "service_type", text, remedy))
 }

@@ -10,6 +10,7 @@ use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader}
 use crate::cluster::slots::undeclared::{are_copied, is_lasting};
 use crate::postgres::slot::{reserved_slot, slot_name};
 use crate::postgres::version::Version;
+use crate::quoting::drop_slot;
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
@@ -85,8 +86,8 @@ pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
                      this member if the copy was ready, or on the standby from PostgreSQL 16 on",
                 ),
                 _ => format!(
-                    "unless its consumer will return to this member, run SELECT \
-                     pg_drop_replication_slot('{name}') there"
+                    "unless its consumer will return to this member, run {} there",
+                    drop_slot(name)
                 ),
             };
             found.push(warning("slot_left_behind", text, remedy).of(&member.name));
@@ -118,13 +119,15 @@ fn missing_copy(
         && own.is_some_and(|own| blocks_worker(own, std::slice::from_ref(slot)))
     {
         format!(
-            "a local slot of the same name stops PostgreSQL's slot synchronization; run SELECT \
-             pg_drop_replication_slot('{name}') on this member"
+            "a local slot of the same name stops PostgreSQL's slot synchronization; run {} on this \
+             member",
+            drop_slot(name)
         )
     } else if facts.slot_copy(name) == Some(CopyState::NameIsTaken) {
         format!(
             "this standby has its own slot of that name; give its consumer a slot with another \
-             name, and run SELECT pg_drop_replication_slot('{name}') on this member"
+             name, and run {} on this member",
+            drop_slot(name)
         )
     } else if is_by_surus && !slot.has_known_database() {
         String::from(

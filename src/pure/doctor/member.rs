@@ -7,6 +7,7 @@ use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::postgres::guc::settings::CONTROL_BOUNDS;
 use crate::postgres::slot::slot_name;
+use crate::quoting::{ctl, drop_slot};
 use crate::why::diagnosis::with_waits;
 use crate::why::wait;
 
@@ -60,7 +61,8 @@ fn watchdog(facts: &Facts) -> Option<Finding> {
 fn restart(snapshot: &Snapshot, facts: &Facts) -> Option<Finding> {
     let names: Vec<&str> = facts.pending_restart.keys().map(String::as_str).collect();
     let text = format!("these settings require a restart: {}", names.join(", "));
-    let mut remedy = format!("run `surus ctl restart {} {}`", snapshot.config.scope, facts.name);
+    let command = ctl("restart").operand(&snapshot.config.scope).operand(&facts.name);
+    let mut remedy = format!("run `{command}`");
     if facts.is_writable() && snapshot.members().len() > 1 && !snapshot.view.cluster.is_paused() {
         remedy = "run `surus ctl restart --rolling --pending`".into();
     }
@@ -98,9 +100,7 @@ fn lost_slot(slot: &Slot) -> Option<Finding> {
     let name = &slot.name;
     let text =
         format!("the replication slot {name} is lost: its client needs a new copy of the data");
-    let remedy = format!(
-        "run SELECT pg_drop_replication_slot('{name}') on this member, then set up the client again"
-    );
+    let remedy = format!("run {} on this member, then set up the client again", drop_slot(name));
     slot.lost.then(|| warning("slot_lost", text, remedy))
 }
 
@@ -139,8 +139,8 @@ fn retaining_slot(
     }
     let remedy = format!(
         "let the slot's client catch up, enlarge the disk, or give up the slot: remove it from \
-         `slots` if it is listed there, and run SELECT pg_drop_replication_slot('{name}') on this \
-         member"
+         `slots` if it is listed there, and run {} on this member",
+        drop_slot(name)
     );
     Some(match space.is_some_and(|space| space.is_endangered_by(alone)) {
         true => critical("slot_holds_wal", text, remedy),

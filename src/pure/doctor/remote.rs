@@ -8,6 +8,7 @@ use crate::cluster::standby_cluster::peer::{demotion_command, section_for};
 use crate::cluster::standby_cluster::remote::RemoteRelation;
 use crate::cluster::standby_cluster::{hold, is_handing_over};
 use crate::config::StandbyCluster;
+use crate::quoting::ctl;
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     held_promotion(snapshot).into_iter().chain(poll_findings(snapshot)).collect()
@@ -76,7 +77,7 @@ fn two_primaries(host: &str, peer: &StandbyCluster) -> Finding {
 fn learned_peer(snapshot: &Snapshot, leader: &Facts, poll: &PeerPoll) -> Option<Finding> {
     let cluster = &snapshot.view.cluster;
     let peer = cluster.known_peers().iter().find(|peer| peer.id == poll.id)?;
-    let forget = format!("`surus ctl forget-peer {}`", peer.hosts.first()?);
+    let forget = format!("`{}`", ctl("forget-peer").operand(peer.hosts.first()?));
     if let Some(problem) = &poll.problem {
         let text = format!("could not check whether the other site has taken over: {problem}");
         let remedy = format!(

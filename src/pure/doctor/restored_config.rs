@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::next_start::unchecked;
 use super::{Finding, warning};
 use crate::adoption::missing_from;
+use crate::quoting::ctl;
 
 /// Compares `text`, the saved configuration in the file `path`, with the cluster's `config`. The
 /// finding has no values, because commands may contain secrets.
@@ -23,9 +24,9 @@ pub fn ignored_configuration(path: &str, text: &str, config: &Value) -> Option<F
          from it in {keys}"
     );
     let remedy = format!(
-        "if this cluster replaces the one that was backed up, run `surus ctl edit-config --apply \
-         {path}` on this member; a clone must not use its origin's archive, so delete that file to \
-         dismiss this finding"
+        "if this cluster replaces the one that was backed up, run `{}` on this member; a clone \
+         must not use its origin's archive, so delete that file to dismiss this finding",
+        ctl("edit-config").option("--apply", path)
     );
     Some(warning("ignored_configuration", sentence, remedy))
 }

@@ -7,6 +7,7 @@ use crate::cluster::divergence::HistoryComparison;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::facts::{DataDirectory, Facts, Phase};
 use crate::postgres::state::PgState;
+use crate::quoting::ctl;
 use crate::why::promotion::Contest;
 
 const CHECK_LOGIN: &str = "fix this error; if the login is rejected, check \
@@ -44,7 +45,7 @@ pub(super) fn of_failure(
         FailureKind::Start => {
             format!("; then {retry}. If the data is damaged, {}", new_copy(snapshot, facts, ""))
         }
-        FailureKind::WalRemoved => format!(", or {}", new_copy(snapshot, facts, " --keep-data")),
+        FailureKind::WalRemoved => format!(", or {}", new_copy(snapshot, facts, "--keep-data")),
         FailureKind::Other => format!("; then {retry}"),
         _ => String::new(),
     };
@@ -63,8 +64,9 @@ pub(super) fn automatic(snapshot: &Snapshot, cause: Cause, text: String) -> Diag
 pub(super) fn start_in_pause(snapshot: &Snapshot, facts: &Facts) -> Option<String> {
     let (cluster, name) = (&snapshot.view.cluster, &facts.name);
     let is_stopped = !facts.postmaster_alive && facts.phase == Phase::Idle;
+    let restart = ctl("restart").operand(&snapshot.config.scope).operand(name);
     (is_stopped && cluster.pause_is_active() && cluster.occupation(name).is_none())
-        .then(|| format!("run `surus ctl restart {} {name}` to start it", snapshot.config.scope))
+        .then(|| format!("run `{restart}` to start it"))
 }
 
 /// Returns the command that ends the wait for a leader that accepts no writes (P10).
@@ -75,8 +77,8 @@ pub(super) fn end_wait(snapshot: &Snapshot, leader: &Facts) -> String {
     let steps_down = snapshot.in_standby_cluster() && !cluster.only_follows(snapshot.dynamic);
     match contest.first_choice().or_else(|| contest.best_on_request()) {
         Some(name) if !is_requested && !steps_down => format!(
-            "wait, or end the wait with `surus ctl failover --candidate {name}`, which loses any \
-             commits that {name} lacks"
+            "wait, or end the wait with `{}`, which loses any commits that {name} lacks",
+            ctl("failover").option("--candidate", name)
         ),
         _ if leader.state == PgState::Stopping => {
             "wait, or end the shutdown with `pg_ctl stop -m immediate` on the leader".into()
@@ -87,7 +89,7 @@ pub(super) fn end_wait(snapshot: &Snapshot, leader: &Facts) -> String {
 }
 
 /// Returns the way to replace the member's data, which keeps that data unless it is dispensable.
-pub(super) fn new_copy(snapshot: &Snapshot, facts: &Facts, options: &str) -> String {
+pub(super) fn new_copy(snapshot: &Snapshot, facts: &Facts, options: &'static str) -> String {
     let has_source = snapshot.leader().is_some_and(|leader| leader != facts.name);
     match reinit(snapshot, facts, options) {
         Some(command) => format!("run {command}"),
@@ -102,9 +104,10 @@ pub(super) fn new_copy(snapshot: &Snapshot, facts: &Facts, options: &str) -> Str
 
 /// Returns the command that discards the member's data, provided that no step is progressing and
 /// the leader is known to have all of that data.
-pub(super) fn reinit(snapshot: &Snapshot, facts: &Facts, options: &str) -> Option<String> {
+pub(super) fn reinit(snapshot: &Snapshot, facts: &Facts, options: &'static str) -> Option<String> {
     let (cluster, name, leader) = (&snapshot.view.cluster, &facts.name, snapshot.leader_facts()?);
-    let command = |more: &str| format!("`surus ctl reinit {} {name}{more}`", snapshot.config.scope);
+    let scope = &snapshot.config.scope;
+    let command = |more| format!("`{}`", ctl("reinit").operand(scope).operand(name).flags(more));
     let is_working = facts.step.is_some_and(|step| step.is_progressing());
     if is_working || cluster.occupation(name).is_some() {
         return None;

@@ -20,6 +20,7 @@ use crate::cluster::progress::{Step, StepReport};
 use crate::cluster::state::Member;
 use crate::cluster::{Millis, RaftId};
 use crate::postgres::state::PgState;
+use crate::quoting::ctl;
 
 /// A bootstrap that has run for this time no longer counts as failed.
 const NEW_ATTEMPT_MS: Millis = 3_000;
@@ -161,13 +162,13 @@ fn silent(snapshot: &Snapshot, member: &Member) -> Diagnosis {
     let (name, is_paused) = (&member.name, snapshot.view.cluster.is_paused());
     let alternative = match snapshot.leader() == Some(name.as_str()) {
         true if is_paused => format!(
-            "; if PostgreSQL is certainly stopped there, run `surus ctl resume --leader-is-down \
-             {name}`"
+            "; if PostgreSQL is certainly stopped there, run `{}`",
+            ctl("resume").option("--leader-is-down", name)
         ),
         true => "; a failover starts when the lease expires".into(),
         false if snapshot.fresh() => format!(
-            "; if it is permanently lost, add a member and run `surus ctl members replace {name} \
-             --with NEW`"
+            "; if it is permanently lost, add a member and run `{}`",
+            ctl("members replace").operand(name).flags("--with NEW")
         ),
         false => String::new(),
     };

@@ -18,6 +18,7 @@ use crate::cluster::standby_cluster::peer::{demotion_command, section_for};
 use crate::cluster::state::peers::Takeover;
 use crate::cluster::state::{ClusterState, Decision};
 use crate::config::StandbyCluster;
+use crate::quoting::ctl;
 
 /// The state of a cluster without a primary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -210,7 +211,7 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
     let (cluster, contest) = (&snapshot.view.cluster, Contest::new(snapshot));
     let decision = undecided(cluster);
     let forced = contest.best_on_request();
-    let forced = forced.map(|name| format!("`surus ctl failover --candidate {name}`"));
+    let forced = forced.map(|name| format!("`{}`", ctl("failover").option("--candidate", name)));
     // An election that refuses no eligible member is waiting for one with more WAL.
     let waiting = decision.filter(|it| it.candidates().any(|it| it.outcome == "eligible"));
     let superseded = contest.candidates.iter().filter_map(|it| it.fresh);
@@ -243,9 +244,9 @@ fn taken_over(cluster: &ClusterState, takeover: Takeover, contest: &Contest) -> 
     let follow = cluster.peer().or(peer).as_ref().map(demotion_command);
     let remedy = format!(
         "follow it with {}, which discards the commits that it lacks, or resume this site with \
-         `surus ctl failover --candidate {}`",
+         `{}`",
         follow.as_deref().unwrap_or("`surus ctl demote-cluster`"),
-        contest.best_on_request().unwrap_or("NAME")
+        ctl("failover").option("--candidate", contest.best_on_request().unwrap_or("NAME"))
     );
     (cluster.describe_takeover(takeover), remedy)
 }

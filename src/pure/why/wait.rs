@@ -12,6 +12,7 @@ use crate::cluster::cutover::Step as CutoverStep;
 use crate::cluster::facts::wait::{CommandKind, CommandReport, WaitingFlow};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::progress::{STANDSTILL_SHOWN_S, Step, StepReport, duration};
+use crate::quoting::ctl;
 use crate::view::MachineView;
 
 /// The time in one state from which a flow is reported as waiting.
@@ -198,7 +199,7 @@ fn of_command(snapshot: &Snapshot, facts: &Facts, command: &CommandReport) -> Wa
         exit = cancel_cutover(snapshot).unwrap_or(exit);
     }
     if *kind == CommandKind::ReplicaMethod && is_stalled {
-        let reinit = rebuild(snapshot, facts, " --force --method basebackup");
+        let reinit = rebuild(snapshot, facts, "--force --method basebackup");
         exit.extend(reinit.map(|it| format!("; to use pg_basebackup instead, run {it}")));
     }
     Wait {
@@ -225,11 +226,11 @@ fn end_flow(snapshot: &Snapshot, facts: &Facts, exit: Exit) -> Option<String> {
         _ if facts.phase == Phase::Initialising => {
             Some(format!("stop the daemon of {name}, which lets another member create the cluster"))
         }
-        Exit::Rebuild => rebuild(snapshot, facts, " --force")
+        Exit::Rebuild => rebuild(snapshot, facts, "--force")
             .map(|reinit| format!("make a new copy with {reinit}")),
         Exit::Switchover => Some(format!(
-            "cancel the switchover with `surus ctl flush {} switchover`",
-            snapshot.config.scope
+            "cancel the switchover with `{}`",
+            ctl("flush").operand(&snapshot.config.scope).operand("switchover")
         )),
         Exit::Source => Some("return the leader to service".into()),
         Exit::Timer => None,
@@ -245,7 +246,7 @@ fn cancel_cutover(snapshot: &Snapshot) -> Option<String> {
 
 /// Returns the command that replaces a replica's data. The command for a leader has no `--force`,
 /// and would be refused during a running step.
-fn rebuild(snapshot: &Snapshot, facts: &Facts, options: &str) -> Option<String> {
+fn rebuild(snapshot: &Snapshot, facts: &Facts, options: &'static str) -> Option<String> {
     if snapshot.leader() == Some(facts.name.as_str()) {
         return None;
     }

@@ -14,6 +14,7 @@ use crate::plan::long_steps::LONG_STEP_KIND;
 use crate::plan::revert::REVERT_KIND;
 use crate::plan::sites::{SITE_KINDS, SiteLayout};
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::option;
 
 /// `surus sim …`
 #[derive(Args, Debug)]
@@ -118,14 +119,14 @@ impl SimArgs {
     /// Returns the command that reproduces the run of one seed.
     pub fn repro_command(&self, seed: u64) -> String {
         if self.corpus.is_some() {
-            return format!("surus sim --scenario {}", self.failure.display());
+            return format!("surus sim {}", option("--scenario", self.failure.display()));
         }
         let nodes = self.nodes.map(|n| format!(" --nodes {n}")).unwrap_or_default();
         let nodes = self.sites.as_ref().map_or(nodes, |sites| format!(" --sites {sites}"));
         let faults = self.faults.join(",");
         let faults = if faults.is_empty() { faults } else { format!(" --faults {faults}") };
         let clustered = if self.clustered { " --clustered" } else { "" };
-        let vary = self.vary.as_ref().map(|from| format!(" --vary {}", from.display()));
+        let vary = self.vary.as_ref().map(|from| format!(" {}", option("--vary", from.display())));
         let vary = vary.unwrap_or_default();
         format!("surus sim --seed {seed}{nodes}{faults}{clustered}{vary}")
     }

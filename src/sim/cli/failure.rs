@@ -6,6 +6,7 @@ use crate::plan::Plan;
 use crate::plan::scenario::Scenario;
 use crate::runner::run::{Failure, run};
 use crate::runner::shrink::shrink;
+use surus_pure::quoting::option;
 
 /// Prints the broken promise, the seed, the minimized scenario and the command that reproduces it.
 /// Returns the exit code.
@@ -36,7 +37,7 @@ pub fn report(mut failure: Box<Failure>, args: &SimArgs) -> i32 {
     let short = shrink(failure, &|plan| run(plan, false).err());
     print_line!("\n{}\n{}", short.violation, describe(&short));
     if is_writable && save(&short) {
-        print_line!("to reproduce: surus sim --scenario {file}");
+        print_line!("to reproduce: surus sim {}", option("--scenario", &file));
     }
     1
 }

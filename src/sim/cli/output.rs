@@ -7,6 +7,7 @@ use super::args::SimArgs;
 use crate::plan::Plan;
 use crate::runner::coverage::{CoveredStep, coverage};
 use crate::runner::{coverage_file, run};
+use surus_pure::quoting::CommandLine;
 
 /// Prints a line. If the reader has closed the pipe, the process exits successfully.
 macro_rules! print_line {
@@ -38,7 +39,10 @@ pub fn print_panic_repro_command() {
 pub(super) fn write_history(plan: Plan, args: &SimArgs) {
     let Some(file) = &args.history else { return };
     match std::fs::write(file, run::history(plan).to_string()) {
-        Ok(()) => print_line!("history written; view it with: surus replay {}", file.display()),
+        Ok(()) => print_line!(
+            "history written; view it with: {}",
+            CommandLine::new("surus replay").operand(file.display())
+        ),
         Err(error) => eprintln!("could not write {}: {error}", file.display()),
     }
 }

@@ -13,6 +13,7 @@ use crate::runner::run::Summary;
 use surus_pure::config::repair_indentation;
 use surus_pure::input::{decode, first_invisible};
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::CommandLine;
 
 /// Runs a scenario file, or all scenario files in a directory. Returns the exit code.
 pub fn scenarios(path: &Path, args: &SimArgs) -> i32 {
@@ -93,7 +94,7 @@ fn one_scenario(file: &Path, args: &SimArgs, walked: &mut BTreeSet<CoveredStep>)
             return 2;
         }
     };
-    let again = format!("surus sim --scenario {}", file.display());
+    let again = CommandLine::new("surus sim").option("--scenario", file.display()).to_string();
     AGAIN.set(Some(again.clone()));
     write_history(scenario.plan.clone(), args);
     let mut warnings = Vec::new();

@@ -13,6 +13,7 @@ use surus_pure::config::{Config, SynchronousMode, yaml_value};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::Problem;
+use surus_pure::quoting::CommandLine;
 
 /// The keys in which [`CACHE`] may differ from the DCS. Patroni adjusts timings that are out of
 /// range only in its copy, and an adoption ignores `pause`.
@@ -230,8 +231,8 @@ fn scheduled_actions(patroni: &Patroni) -> Vec<Finding> {
     let lost = |action: &str, target: &str| {
         let scope = &patroni.status.patroni.scope;
         Error(format!(
-            "the scheduled {action} would be lost; wait for it, or cancel it with `patronictl \
-             flush {scope} {target}`"
+            "the scheduled {action} would be lost; wait for it, or cancel it with `{}`",
+            CommandLine::new("patronictl flush").operand(scope).operand(target)
         ))
     };
     let members = patroni.cluster.members.iter().filter(|it| it.scheduled_restart.is_some());

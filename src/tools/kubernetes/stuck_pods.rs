@@ -9,6 +9,7 @@ use super::api::{Api, Object};
 use super::health::Member;
 use super::{COMPARE_INTERVAL, log};
 use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::quoting::CommandLine;
 use surus_pure::stuck_pods::{Pod, QUORUM_WAIT_MS, is_stuck, may_delete};
 
 /// The container that runs the daemon.
@@ -95,11 +96,13 @@ impl<'a> StuckPods<'a> {
 
     /// Tells the operator how to proceed with the `stuck` pods, which are kept for `reason`.
     fn advice(&self, stuck: &[&str], reason: &Problem) -> Problem {
-        let (namespace, stuck) = (&self.api.namespace, stuck.join(" "));
+        let delete =
+            CommandLine::new("kubectl delete pod").option("--namespace", &self.api.namespace);
+        let (delete, stuck) = (stuck.iter().fold(delete, CommandLine::operand), stuck.join(" "));
         problem!(
-            "this member has no quorum, and these outdated pods do not run: {stuck}. They are not \
-             deleted automatically: {reason}. If they need the new values, run `kubectl delete pod \
-             --namespace {namespace} {stuck}`. If the new values are wrong, apply the earlier ones"
+            "this member has no quorum, and these outdated pods do not run: {stuck}. They are \
+                  not deleted automatically: {reason}. If they need the new values, run \
+                  `{delete}`. If the new values are wrong, apply the earlier ones"
         )
     }
 

@@ -6,6 +6,7 @@ use surus_pure::api::bodies::status::{Status, Xlog};
 use surus_pure::config::Config;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::option;
 
 /// Another surviving node whose REST API address accepts connections.
 #[derive(Clone, Debug, PartialEq)]
@@ -112,20 +113,22 @@ pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Re
                 return Err(problem!(
                     "{name} accepts connections, but its state could not be read: {why}; stop it \
                      and compare with `surus recover --plan` on that node, or discard the entries \
-                     that only it has with `--give-up {name}`"
+                     that only it has with `{}`",
+                    option("--give-up", &name)
                 ));
             }
         }
     }
     let Some((has_data, theirs, name)) = best else { return Ok(()) };
+    let give_up = option("--give-up", &name);
     let advice = match has_data {
         true => "recover on that node, or",
         false => "it is a witness and cannot be recovered, so",
     };
     Err(problem!(
-        "{name} is reachable and more up to date: its Raft log ends with entry {} of term {}, \
-         this node's with entry {} of term {}; {advice} discard the entries that only it has with \
-         `--give-up {name}`",
+        "{name} is reachable and more up to date: its Raft log ends with entry {} of term {}, this \
+         node's with entry {} of term {}; {advice} discard the entries that only it has with \
+         `{give_up}`",
         theirs.1,
         theirs.0,
         own.1,

@@ -6,6 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use surus_pure::doctor::{Finding, Severity};
+use surus_pure::quoting::ctl;
 
 /// The methods that a member has not used for 30 days, or `None` if it does not report them.
 pub type Untried = Option<BTreeSet<String>>;
@@ -34,8 +35,8 @@ pub fn finding(scope: &str, reports: Vec<Untried>) -> Option<Finding> {
             names.join(" or ")
         ),
         remedy: format!(
-            "test it with `surus ctl reinit {scope} NAME --method {first}` while another replica \
-             is streaming"
+            "test it with `{}` while another replica is streaming",
+            ctl("reinit").operand(scope).operand("NAME").option("--method", first)
         ),
     })
 }

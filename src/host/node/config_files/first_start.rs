@@ -17,6 +17,7 @@ use surus_pure::postgres::guc::inherited::{Own, RESTORE_COMMAND, Setting, reques
 use surus_pure::postgres::guc::recovery_target::PARAMETERS as TARGETS;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::ctl;
 
 /// The lines of a member's configuration files, and the mode of its data directory.
 const MEMBER_QUERY: &str = "SELECT pg_catalog.lower(name), setting \
@@ -114,9 +115,8 @@ fn announce_backup(
     }
     let notice = format!(
         "the data directory is a restored backup, which replays WAL from the archive; if this \
-         member is not elected afterwards, accept the loss of later commits with `surus ctl \
-         failover --candidate {}`",
-        context.config().name
+         member is not elected afterwards, accept the loss of later commits with `{}`",
+        ctl("failover").option("--candidate", &context.config().name)
     );
     context.warn_once(&notice);
     context.report_restored_backup(notice);

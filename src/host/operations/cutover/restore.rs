@@ -2,14 +2,15 @@
 use std::rc::Rc;
 
 use surus_pure::cluster::cutover::{Restore, Restored, Step};
+use surus_pure::config::CommandOption;
 use surus_pure::config::section::restore;
-use surus_pure::config::{CommandOption, quote_word};
 use surus_pure::doctor::preflight::{self as findings, Action};
 use surus_pure::node::cutover_files::Goal;
 use surus_pure::operation::Assignment;
 use surus_pure::operation::{Report, StopMode};
 use surus_pure::postgres::restore::disk_space::writable_bytes;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::CommandLine;
 
 use super::directories::arrange;
 use super::{record, trial};
@@ -132,13 +133,12 @@ pub(super) async fn announce(
         return record(context, part, Step::Failed { problem }).await;
     }
     let at = &server.connection;
-    let (dir, user, database) =
-        (quote_word(&at.host), quote_word(&at.user), quote_word(&at.database));
+    let psql = CommandLine::new("psql").option("-h", &at.host).option("-p", at.port);
     let restored = Restored {
         timeline: end.timeline,
         reached: end.reached,
         last_commit: context.seen.borrow().last_restored_commit.clone(),
-        psql: format!("psql -h {dir} -p {} -U {user} -d {database}", at.port),
+        psql: psql.option("-U", &at.user).option("-d", &at.database).to_string(),
     };
     record(context, part, Step::Restored(restored)).await
 }

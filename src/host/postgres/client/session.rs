@@ -14,6 +14,7 @@ use surus_pure::postgres::guc::session_options::{
     LATER_TIMEOUTS, NO_EVENT_TRIGGERS, STATEMENT_MS, session_options,
 };
 use surus_pure::problem::{Problem, problem};
+pub use surus_pure::quoting::{identifier, literal};
 
 /// Timeout for a connection attempt, including authentication.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -289,21 +290,6 @@ fn config(to: &Connection, application_name: &str) -> Config {
     config
 }
 
-/// Quotes `text` as an SQL identifier.
-pub fn identifier(text: &str) -> String {
-    format!("\"{}\"", text.replace('"', "\"\""))
-}
-
-/// Quotes `text` as an SQL literal that is valid for any value of standard_conforming_strings.
-pub fn literal(text: &str) -> String {
-    let quoted = text.replace('\'', "''");
-    if quoted.contains('\\') {
-        format!(" E'{}'", quoted.replace('\\', "\\\\"))
-    } else {
-        format!("'{quoted}'")
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
@@ -423,12 +409,5 @@ mod tests {
         let (_silent, to) = listening().await;
         let opened = Session::open(&to, "test").await.map(drop);
         assert!(matches!(opened, Err(Refusal::Failed(_))), "{opened:?}");
-    }
-
-    #[test]
-    fn identifiers_and_literals_are_escaped() {
-        assert_eq!(identifier("a\"b"), "\"a\"\"b\"");
-        assert_eq!(literal("it's"), "'it''s'");
-        assert_eq!(literal("a\\'"), " E'a\\\\'''");
     }
 }

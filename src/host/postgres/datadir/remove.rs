@@ -18,6 +18,7 @@ use crate::postgres::{DataDir, Server};
 use surus_pure::cluster::progress::Step;
 use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::problem::{Problem, ResultExt, problem};
+use surus_pure::quoting::CommandLine;
 
 /// Staging subdirectory for a base backup into a data directory that Surus treats as empty but the
 /// tools do not. The name starts with a dot so that the data directory is still treated as empty.
@@ -170,9 +171,8 @@ fn change_owner(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), P
     let shown = dir.display();
     if !files.is_empty(dir)? {
         return Err(problem!(
-            "{shown} is owned by another OS user and is not empty; correct data_dir, or run \
-             `chown -R {}` on it",
-            account.name
+            "{shown} is owned by another OS user and is not empty; correct data_dir, or run `{}`",
+            CommandLine::new("chown -R").operand(&account.name).operand(&shown)
         ));
     }
     let flags = OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -183,10 +183,9 @@ fn change_owner(files: Files<'_>, dir: &Path, account: &Account) -> Result<(), P
     };
     let opened = opened.map_err(|error| {
         format!(
-            "{shown} is owned by another OS user and is reached through a symbolic link that \
-             users other than root can change ({error}); correct the path, or run `chown {}` on \
-             the directory",
-            account.name
+            "{shown} is owned by another OS user and is reached through a symbolic link that users \
+             other than root can change ({error}); correct the path, or run `{}`",
+            CommandLine::new("chown").operand(&account.name).operand(&shown)
         )
     })?;
     std::os::unix::fs::fchown(opened, Some(account.uid), Some(account.gid))

@@ -4,8 +4,9 @@
 //! directory, or delete what they do not know. The method is then sent to a subdirectory.
 use std::path::{Path, PathBuf};
 
-use surus_pure::config::{command_words, quote_word};
+use surus_pure::config::command_words;
 use surus_pure::problem::Problem;
+use surus_pure::quoting::shell_word;
 
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::{STAGING, make_data_dir};
@@ -93,7 +94,7 @@ fn redirected(command: &str, dirs: &[PathBuf]) -> String {
         return command.to_owned();
     }
     let Some(words) = command_words(command) else { return command.to_owned() };
-    let words = words.iter().map(|word| quote_word(&redirected_word(word, dirs)));
+    let words = words.iter().map(|word| shell_word(&redirected_word(word, dirs)));
     words.collect::<Vec<_>>().join(" ")
 }
 

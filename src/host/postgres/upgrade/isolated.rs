@@ -1,9 +1,9 @@
 //! Runs the old or the new cluster in binary upgrade mode, with only a private Unix socket.
 use std::time::Duration;
 
-use surus_pure::config::quote_word;
 use surus_pure::postgres::format::log_line::{OTHER, parse};
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::shell_word;
 
 use super::{NewCluster, PORT};
 use crate::log::redact::redact;
@@ -54,14 +54,14 @@ impl NewCluster {
         let own = [
             format!("-b -p {PORT} --listen_addresses="),
             idle_options(server).await?,
-            quote_word(&format!("--unix_socket_directories=\"{sockets}\"")),
+            shell_word(&format!("--unix_socket_directories=\"{sockets}\"")),
             "--unix_socket_permissions=0700 --synchronous_standby_names=".into(),
             "--logging_collector=off --log_destination=stderr --log_min_messages=warning".into(),
             "--lc_messages=C".into(),
         ];
         // pg_ctl passes the options to a shell.
         let all: Vec<String> =
-            own.into_iter().chain(options.iter().map(|it| quote_word(it))).collect();
+            own.into_iter().chain(options.iter().map(|it| shell_word(it))).collect();
         let pg_ctl = patient_tool(server, "pg_ctl").args(["start", "--wait", "-o", &all.join(" ")]);
         let pg_ctl = pg_ctl.arg("-D").arg(&server.data_dir).arg("--log").arg(&log);
         let Err(problem) = pg_ctl.allow_background_processes().run().await else { return Ok(()) };

@@ -1,8 +1,8 @@
 //! Runs pg_upgrade, and explains its failures.
 use std::path::Path;
 
-use surus_pure::config::quote_word;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::shell_word;
 
 use super::isolated::{idle_options, patient_tool};
 use super::{NewCluster, PORT};
@@ -50,7 +50,7 @@ impl NewCluster {
         let program = program.arg("--socketdir").arg(&new.connection.host);
         // pg_upgrade passes these options to a shell.
         let mut options = vec![idle_options(old).await?];
-        options.extend(self.old_options().await?.iter().map(|option| quote_word(option)));
+        options.extend(self.old_options().await?.iter().map(|option| shell_word(option)));
         let program = program.arg("--old-options").arg(options.join(" "));
         let program = program.arg("--new-options").arg(idle_options(new).await?);
         Ok(program.arg(format!("--username={}", old.connection.user)))

@@ -24,6 +24,7 @@ use crate::cluster::rollout::survey::Survey;
 use crate::config::effective;
 use crate::config::section::restore;
 use crate::postgres::version::Version;
+use crate::quoting::option;
 use crate::why::outage::{self, OutageKind};
 
 /// Returns the plan, and the change that carries it out. There is no change for a dry run, or
@@ -163,8 +164,8 @@ fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, S
         spared.map_err(|why| format!("the cluster cannot spare {member}: {why}"))?;
         if let (None, Some(why)) = (&wanted.member, losses::of_last_synchronous(&survey, id)) {
             return Err(format!(
-                "the cluster cannot spare a replica: {why}; add a replica, or accept this with \
-                 --on {member}"
+                "the cluster cannot spare a replica: {why}; add a replica, or accept this with {}",
+                option("--on", &member)
             ));
         }
     }

@@ -11,6 +11,7 @@ use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
 use crate::postgres::wal::lsn::Lsn;
+use crate::quoting::{ctl, option};
 
 /// Returns the lease epoch of the leader that `body` declares down under the key `leader`.
 ///
@@ -132,17 +133,14 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
     let (beside, instead) = match cluster.leader() {
         Some(leader) if is_lost => (
             format!("although the leader is {leader}, which is unreachable"),
-            format!(
-                "make it the leader first: failover --candidate {} --leader-is-down {leader}",
-                one.name
-            ),
+            format!("make it the leader first: `{}`", failover(&one.name, Some(leader))),
         ),
         Some(leader) if !is_writable => (
             format!("although the leader is {leader}, which is not running as a primary"),
             format!(
                 "make it the leader first: stop PostgreSQL and then the daemon on {leader}, and \
-                 run failover --candidate {} --leader-is-down {leader}",
-                one.name
+                 run `{}`",
+                failover(&one.name, Some(leader))
             ),
         ),
         Some(leader) => {
@@ -153,7 +151,7 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
             String::from("make it the leader with a failover first"),
         ),
     };
-    let all: Vec<_> = second.iter().map(|one| format!("--demote {}", one.name)).collect();
+    let all: Vec<_> = second.iter().map(|one| option("--demote", &one.name).to_string()).collect();
     let all = all.join(" ");
     Err(Answer::new(
         409,
@@ -162,6 +160,15 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
              exist only there will be moved aside; resume with {all}, or {instead}"
         ),
     ))
+}
+
+/// Returns the command that makes `candidate` the leader in place of an `unreachable` one.
+fn failover(candidate: &str, unreachable: Option<&str>) -> String {
+    let command = ctl("failover").option("--candidate", candidate);
+    match unreachable {
+        Some(leader) => command.option("--leader-is-down", leader).to_string(),
+        None => command.to_string(),
+    }
 }
 
 /// Rejects a resume if there is no reachable leader and two primaries are on the same timeline.
@@ -179,15 +186,13 @@ fn check_distinct_timelines(snapshot: &Snapshot, second: &[SecondPrimary]) -> Re
         Some((one, other))
     });
     let Some((one, other)) = same_timeline.filter(|_| !leads) else { return Ok(()) };
-    let down = cluster.leader().map(|leader| format!(" --leader-is-down {leader}"));
     Err(Answer::new(
         409,
         format!(
             "{one} and {other} are running as primaries on the same timeline, and no leader is \
              reachable; as standbys they could not be distinguished. Make one of them the leader \
-             first: failover --candidate {}{}",
-            one.name,
-            down.unwrap_or_default()
+             first: `{}`",
+            failover(&one.name, cluster.leader())
         ),
     ))
 }

@@ -12,6 +12,7 @@ use crate::cluster::failover::eligibility::{
 use crate::cluster::state::FailoverRequest;
 use crate::config::SynchronousMode;
 use crate::problem::{Problem, problem};
+use crate::quoting::option;
 
 mod candidates;
 mod consumers;
@@ -295,9 +296,10 @@ fn holder_can_hand_over(snapshot: &Snapshot) -> Result<(), Problem> {
         ));
     }
     Err(problem!(
-        "leader {name} is unreachable, and its PostgreSQL may still be running because the \
-         cluster is paused. Start its daemon, or make sure that PostgreSQL is not running there \
-         and request a failover with --leader-is-down {name}"
+        "leader {name} is unreachable, and its PostgreSQL may still be running because the cluster \
+         is paused. Start its daemon, or make sure that PostgreSQL is not running there and \
+         request a failover with {}",
+        option("--leader-is-down", &name)
     ))
 }
 

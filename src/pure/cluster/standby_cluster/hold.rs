@@ -10,6 +10,7 @@ use crate::cluster::facts::promotion_hold::HoldRecord;
 use crate::cluster::state::{ClusterState, PromotionOrder};
 use crate::config::StandbyCluster;
 use crate::problem::{Problem, problem};
+use crate::quoting::ctl;
 
 /// Merges what one member learns about the hold from its log, its file and all reports.
 #[derive(Debug, Default)]
@@ -114,9 +115,9 @@ pub(super) fn problem(
 pub(crate) fn remedy(section: &StandbyCluster) -> String {
     let hosts: Vec<String> = section.hosts().into_iter().map(|at| at.host).collect();
     let (hosts, port) = (hosts.join(","), section.port.unwrap_or(5432));
-    let mut cancel = format!("surus ctl demote-cluster --host {hosts} --port {port}");
+    let mut cancel = ctl("demote-cluster").option("--host", hosts).option("--port", port);
     if let Some(slot) = &section.primary_slot_name {
-        cancel += &format!(" --primary-slot-name {slot}");
+        cancel = cancel.option("--primary-slot-name", slot);
     }
     // The command itself can contain a password.
     let archive = if section.restore_command.is_some() { " with --restore-command" } else { "" };

@@ -15,6 +15,7 @@ use crate::cluster::state::{ClusterState, Decision};
 use crate::config::{Dynamic, HostPort, StandbyCluster};
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::{Problem, problem};
+use crate::quoting::ctl;
 
 /// The reason of a decision whose winner the operator has named. It is stored in the Raft log.
 pub(crate) const NAMED_BY_OPERATOR: &str = "named by the operator";
@@ -258,8 +259,8 @@ pub fn demotion_command(peer: &StandbyCluster) -> String {
     let hosts: Vec<String> = peer.hosts().into_iter().map(|at| at.host).collect();
     let (hosts, port) = (hosts.join(","), peer.port.unwrap_or(5432));
     format!(
-        "`surus ctl demote-cluster --host {hosts} --port {port}` (add --primary-slot-name if the \
-         other site has a slot for this one)"
+        "`{}` (add --primary-slot-name if the other site has a slot for this one)",
+        ctl("demote-cluster").option("--host", hosts).option("--port", port)
     )
 }
 

@@ -9,6 +9,7 @@ use crate::cluster::facts::RemoteFacts;
 use crate::postgres::version::{Feature, Version};
 use crate::postgres::wal::DEFAULT_SEGMENT_BYTES;
 use crate::postgres::wal::lsn::Lsn;
+use crate::quoting::drop_slot;
 
 /// The shortest interval between two surveys.
 const SURVEY_INTERVAL_MS: Millis = 10_000;
@@ -58,9 +59,9 @@ impl UnusedSlots {
         let unused = self.behind.iter().filter(|(_, (_, since))| stands_still(*since));
         let describe = |host: &String| {
             format!(
-                "the unused slot `{name}` on {host} retains WAL that this cluster already has, \
-                 and can hold back VACUUM; if nothing else needs it, run `SELECT \
-                 pg_drop_replication_slot('{name}')` on that host"
+                "the unused slot `{name}` on {host} retains WAL that this cluster already has, and \
+                 can hold back VACUUM; if nothing else needs it, run `{}` on that host",
+                drop_slot(name)
             )
         };
         unused.map(|(host, _)| describe(host)).collect()

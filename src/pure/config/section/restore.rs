@@ -5,11 +5,11 @@ use serde_json::{Map, Value};
 use crate::cluster::cutover::Restore;
 use crate::config::parse::reader::Section;
 use crate::config::value::method_options::passed_options;
-use crate::config::value::shell_words::quote;
 use crate::config::{
     Config, CreateMethod, CustomMethod, PostgresSettings, Postgresql, ReplicaMethod, command_words,
 };
 use crate::problem::{Problem, problem};
+use crate::quoting::shell_word;
 
 const PLACEHOLDERS: [&str; 4] = ["type", "target", "timeline", "backup"];
 
@@ -78,7 +78,7 @@ pub fn method(
         _ => restore.backup.clone(),
     })?;
     // The command is split into words again, and is not passed to a shell.
-    method.command.extend(words.iter().map(|word| format!(" {}", quote(word))));
+    method.command.extend(words.iter().map(|word| format!(" {}", shell_word(word))));
     let is_command = |(name, _): &(&String, &Value)| name.eq_ignore_ascii_case("restore_command");
     let own_conf = method.recovery_conf.iter().flatten();
     let command =

@@ -19,6 +19,7 @@ use crate::consensus::raft::entry::Admission;
 use crate::consensus::raft::group::Group;
 use crate::postgres::slot::{invalid_name_reason, names_collide};
 use crate::problem::Problem;
+use crate::quoting::ctl;
 
 /// The response to a node that authenticated by password when joining requires a token.
 const TOKEN_REQUIRED: &str = "a new node needs a token to join this cluster (join_requires_token); set raft.token in its \
@@ -150,8 +151,8 @@ fn name_conflict(
     let conflict = match (*name == member.name, is_reachable) {
         (true, true) => format!("a node named {name} is already running at {addr}"),
         (true, false) => format!(
-            "{name} at {addr} is still a member (if it is permanently lost, run `surus ctl \
-             members remove {name}`)"
+            "{name} at {addr} is still a member (if it is permanently lost, run `{}`)",
+            ctl("members remove").operand(name)
         ),
         (false, _) => {
             format!("PostgreSQL cannot distinguish {} from the member {name}", member.name)

@@ -10,6 +10,7 @@ use std::path::Path;
 
 use super::{Finding, Severity, warning};
 use crate::config::reload_diff::{Change, Effect};
+use crate::quoting::{CommandLine, ctl, reset_parameter};
 
 /// The findings whose text after the first colon may quote the configuration file.
 const QUOTING: [&str; 2] = ["invalid_config", "reload_failed"];
@@ -104,9 +105,12 @@ pub fn port_taken_at_boot(cluster: impl Display, port: u16, remedy: String) -> F
 /// Reports a systemd unit that does not start at boot. `state` is its `UnitFileState`.
 pub fn not_enabled(unit: &str, state: &str) -> Option<Finding> {
     let text = format!("the daemon would not start after a reboot, because {unit} is {state}");
+    let enable = CommandLine::new("systemctl enable").operand(unit);
     let remedy = match state {
-        "masked" => format!("run `systemctl unmask {unit}` and `systemctl enable {unit}`"),
-        "disabled" | "linked" | "enabled-runtime" => format!("run `systemctl enable {unit}`"),
+        "masked" => {
+            format!("run `{}` and `{enable}`", CommandLine::new("systemctl unmask").operand(unit))
+        }
+        "disabled" | "linked" | "enabled-runtime" => format!("run `{enable}`"),
         _ => return None,
     };
     Some(warning("not_enabled", text, remedy))
@@ -139,10 +143,11 @@ pub fn cannot_reconnect(upstream: &str, problem: impl Display) -> Finding {
 /// Returns the finding for a value of ALTER SYSTEM that the postmaster's command line overrides.
 pub fn ignored_setting(name: &str, reason: &str) -> Finding {
     let text = format!("ALTER SYSTEM SET {name} has no effect: {reason}");
-    let reset = format!("run ALTER SYSTEM RESET {name} on this member");
+    let reset = format!("run {} on this member", reset_parameter(name));
+    let set = ctl("edit-config").option("-p", format_args!("{name}=VALUE"));
     let remedy = match crate::postgres::guc::managed::is_from_local(name) {
         true => reset,
-        false => format!("set the value with `surus ctl edit-config -p {name}=VALUE`, and {reset}"),
+        false => format!("set the value with `{set}`, and {reset}"),
     };
     warning("ignored_setting", text, remedy)
 }

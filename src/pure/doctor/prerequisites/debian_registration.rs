@@ -1,5 +1,6 @@
 //! Describes a Debian cluster through which the data of another major version would be deleted.
 use crate::doctor::{Finding, warning};
+use crate::quoting::CommandLine;
 
 /// A cluster in `/etc/postgresql`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,9 +14,10 @@ impl Registration {
     pub fn danger(&self, major: u32) -> String {
         let Registration { version, name } = self;
         format!(
-            "Debian knows the data directory as the cluster {version}/{name}, so `pg_dropcluster \
-             {version} {name}` and `apt purge postgresql-{version}` would delete the data of \
-             PostgreSQL {major}"
+            "Debian knows the data directory as the cluster {version}/{name}, so `{}` and `{}` \
+             would delete the data of PostgreSQL {major}",
+            CommandLine::new("pg_dropcluster").operand(version).operand(name),
+            CommandLine::new("apt purge").operand(format_args!("postgresql-{version}"))
         )
     }
 
@@ -23,9 +25,11 @@ impl Registration {
     pub fn remedy(&self) -> String {
         let Registration { version, name } = self;
         format!(
-            "stop this member's daemon, run `mv /etc/postgresql/{version}/{name} \
-             /etc/postgresql/surus-{name}`, change postgresql.config_dir if it names that \
-             directory, and start the daemon"
+            "stop this member's daemon, run `{}`, change postgresql.config_dir if it names that \
+             directory, and start the daemon",
+            CommandLine::new("mv")
+                .operand(format_args!("/etc/postgresql/{version}/{name}"))
+                .operand(format_args!("/etc/postgresql/surus-{name}"))
         )
     }
 

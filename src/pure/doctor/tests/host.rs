@@ -221,7 +221,7 @@ fn exposed_file_is_reported_only_to_administrators() {
     assert_eq!(findings(&snapshot, Some(&host), false), []);
     let found = findings(&snapshot, Some(&host), true);
     let reported: Vec<_> = found.iter().map(|one| (one.id.as_str(), one.remedy.as_str())).collect();
-    assert_eq!(reported, [("exposed_file", "run this chmod command on the file")]);
+    assert_eq!(reported, [("exposed_file", "run this chmod command")]);
     assert_eq!(found[0].sentence, text);
 }
 

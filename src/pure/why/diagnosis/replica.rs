@@ -8,6 +8,7 @@ use crate::cluster::facts::sql::SqlFacts;
 use crate::cluster::facts::{BuildProgress, DataDirectory, Facts, Phase};
 use crate::cluster::slots::cascade::upstream_chain;
 use crate::postgres::state::PgState;
+use crate::quoting::ctl;
 use crate::why::advice;
 
 /// Returns the last error of a build, unless a later attempt is running.
@@ -38,7 +39,7 @@ pub(super) fn build(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> {
     let failed = facts.build.as_deref().filter(|build| has_source || build.source.is_empty());
     if let Some(error) = failed.and_then(build_error) {
         let mut remedy = String::from("fix this error; then Surus retries automatically");
-        let command = advice::reinit(snapshot, facts, " --force --source NAME");
+        let command = advice::reinit(snapshot, facts, "--force --source NAME");
         remedy.extend(command.map(|it| format!(". If the source's files are at fault, run {it}")));
         let text = "replica creation failed and is being retried";
         return Some(Diagnosis::fault(Cause::CopyFails, text, remedy).with_error(error));
@@ -73,7 +74,8 @@ pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> 
         // A standby cluster reports the fork only if no automatic repair has begun.
         (Contradiction::PastFork(_), failure) if snapshot.in_standby_cluster() => {
             let remedy = format!(
-                "copy the rows that you need from {name}, and run `surus ctl reinit {scope} {name}`"
+                "copy the rows that you need from {name}, and run `{}`",
+                ctl("reinit").operand(scope).operand(name)
             );
             Diagnosis { error: failure.and_then(|it| it.error), ..fault(remedy) }
         }
@@ -91,8 +93,8 @@ pub(super) fn diverged(snapshot: &Snapshot, facts: &Facts) -> Option<Diagnosis> 
         }
         (Contradiction::Ahead(_), _) => fault(format!(
             "the primary may have lost commits, so compare the data first; to continue with the \
-             data of {name}, run `surus ctl failover {scope} --candidate {name}`; to continue with \
-             the primary's, {new_copy}"
+             data of {name}, run `{}`; to continue with the primary's, {new_copy}",
+            ctl("failover").operand(scope).option("--candidate", name)
         )),
         (Contradiction::Replaced(_) | Contradiction::OtherWal(_), _) => fault(new_copy),
     };

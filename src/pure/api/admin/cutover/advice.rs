@@ -6,6 +6,7 @@ use super::copies::{self, SecondCopy, check_successor, running};
 use crate::api::snapshot::Snapshot;
 use crate::cluster::cutover::{Cutover, Stage, Step};
 use crate::cluster::rollout::readiness::is_strict;
+use crate::quoting::ctl;
 
 /// Returns what advances or ends the operation, or `None` if it needs nothing from the operator.
 /// In the state `switched`, this applies only while there is a primary.
@@ -24,7 +25,8 @@ pub(super) fn of_stage(snapshot: &Snapshot, record: &Cutover) -> Option<String> 
             format!("start {actor}")
         }
         Stage::Returning if is_down => format!(
-            "start {actor}; if it is permanently lost, run `surus ctl members remove {actor}`"
+            "start {actor}; if it is permanently lost, run `{}`",
+            ctl("members remove").operand(actor)
         ),
         Stage::Returning => return None,
         _ if is_down => format!("start {actor}, or {cancel}"),
@@ -46,7 +48,8 @@ pub(crate) fn without_candidate(snapshot: &Snapshot) -> Vec<String> {
     match record.stage {
         Stage::Finished | Stage::Canceled => {
             let restore = |name| {
-                format!("restore a backup with `surus ctl restore --to-time TIME --on {name}`")
+                let restore = ctl("restore").flags("--to-time TIME").option("--on", name);
+                format!("restore a backup with `{restore}`")
             };
             copies::outdated_candidate(snapshot).map(restore).into_iter().collect()
         }

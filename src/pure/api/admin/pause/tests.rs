@@ -83,7 +83,7 @@ fn resume_requires_naming_second_primary() {
     assert!(may(json!({}), &["n2"]) && may(json!({}), &["n1", "n2"]));
     view.own_id = 2;
     view.raft.peers = vec![PeerView { id: 1, ..PeerView::default() }];
-    assert!(refused(&view).ends_with("failover --candidate n2 --leader-is-down n1"));
+    assert!(refused(&view).ends_with("failover --candidate n2 --leader-is-down n1`"));
 }
 
 /// Each of these primaries has commits that no other member has.
@@ -109,7 +109,7 @@ fn resume_is_refused_for_two_primaries_on_one_timeline() {
     view.cluster.lease = None;
     let message = resumes(&view).expect_err("there is no leader");
     assert!(
-        message.ends_with("Make one of them the leader first: failover --candidate n1"),
+        message.ends_with("Make one of them the leader first: `surus ctl failover --candidate n1`"),
         "{message}"
     );
 }
