@@ -61,7 +61,7 @@ async fn standby_cluster(fixture: &Fixture) -> RealNode {
     let epoch = daemon.epoch();
     commit_command(
         &mut daemon,
-        Command::Initialised { epoch, system_identifier, config, defaults: None },
+        Command::Initialised { epoch, system_identifier, config, defaults: None, copy: 0 },
     )
     .await;
     daemon

@@ -108,7 +108,8 @@ async fn shorter_ttl_waits_until_every_guard_is_known() {
     let mut daemon = RealNode::new(fixture.dir.path(), "").await;
     let epoch = daemon.epoch();
     let (system_identifier, config) = (String::from("7"), json!({"ttl": 30}));
-    let created = Command::Initialised { epoch, system_identifier, config, defaults: None };
+    let created =
+        Command::Initialised { epoch, system_identifier, config, defaults: None, copy: 0 };
     daemon.execute(Operation::Propose { command: created }).await.expect("agreed");
     lock(&daemon.0.guarding.deadline).knows_guard = false;
     let command = Command::PatchConfig { patch: json!({"ttl": 10}) };

@@ -35,7 +35,8 @@ async fn primary(dir: &Path, more: &str) -> RealNode {
     let system_identifier =
         server.control().await.expect("read the control file").system_identifier;
     let config = serde_json::json!({});
-    let initialized = Command::Initialised { epoch, system_identifier, config, defaults: None };
+    let initialized =
+        Command::Initialised { epoch, system_identifier, config, defaults: None, copy: 0 };
     done(&mut daemon, Operation::Propose { command: initialized }).await;
     daemon
 }

@@ -32,7 +32,8 @@ async fn synchronous_primary(fixture: &Fixture, strict: bool) -> RealNode {
         .await
         .expect("read the control file");
     let system_identifier = control.system_identifier;
-    let command = Command::Initialised { epoch, system_identifier, config, defaults: None };
+    let command =
+        Command::Initialised { epoch, system_identifier, config, defaults: None, copy: 0 };
     execute_ok(&mut daemon, Operation::Propose { command }).await;
     while daemon.0.view().cluster.config.is_none() {
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -55,6 +55,9 @@ async fn until_decided(context: &NodeContext, command: Command) -> Result<Report
 /// Fills in the parts of a command that only the host knows.
 async fn completed(context: &NodeContext, command: Command) -> Command {
     let mut command = release::with_cause(context, with_wall_clock(command)).await;
+    if let Command::Initialised { copy, .. } = &mut command {
+        *copy = context.seen.borrow().local_copy.id;
+    }
     if let Command::AddHistory { way, .. } = &mut command {
         *way = context.view().cluster.timelines.expand(std::mem::take(way));
     }

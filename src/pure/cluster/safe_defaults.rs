@@ -38,10 +38,13 @@ impl ClusterState {
         voters_max: usize,
         own: Option<&Facts>,
     ) {
-        let Command::Initialised { defaults, .. } = command else { return };
+        let Command::Initialised { defaults, copy, .. } = command else { return };
         let is_off = own.and_then(has_own_names) == Some(true);
         let is_supported = self.check_member_versions(SAFE_DEFAULTS).is_ok();
         *defaults = is_supported.then(|| self.wanted_defaults(voters_max, is_off));
+        if !is_supported {
+            *copy = 0;
+        }
     }
 
     fn wanted_defaults(&self, voters_max: usize, is_off: bool) -> SafeDefaults {
@@ -179,8 +182,13 @@ mod tests {
     fn creation_has_the_defaults_if_every_member_reads_them() {
         let first = |state: &ClusterState, own| {
             let (system_identifier, config) = (String::from("7"), json!({}));
-            let mut command =
-                Command::Initialised { epoch: 1, system_identifier, config, defaults: None };
+            let mut command = Command::Initialised {
+                epoch: 1,
+                system_identifier,
+                config,
+                defaults: None,
+                copy: 0,
+            };
             state.add_first_defaults(&mut command, 5, Some(&report(own)));
             serde_json::to_value(command).expect("JSON")["Initialised"]["defaults"].clone()
         };

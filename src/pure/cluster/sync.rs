@@ -145,11 +145,6 @@ pub fn next_step(
     if inputs.logged().is_some_and(|sync| sync.timeline > sql.timeline) {
         return inputs.publish(&BTreeSet::new(), 0);
     }
-    // The set of a new cluster does not record the leader's copy yet.
-    let lacks_copy = |sync: &Sync| *sync == Sync { leader: leader.to_owned(), ..Sync::default() };
-    if dynamic.safe_defaults && copy != 0 && inputs.logged().is_some_and(lacks_copy) {
-        return inputs.publish(&BTreeSet::new(), 0);
-    }
     let counts_quorum = inputs.logged().is_some_and(|sync| sync.quorum > 0);
     let step = match dynamic.synchronous_mode {
         SynchronousMode::On if !counts_quorum => inputs.next_step_for_all(),

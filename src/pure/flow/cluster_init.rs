@@ -129,6 +129,7 @@ impl Flow for ClusterInit {
                     system_identifier: self.system_identifier.clone(),
                     config: self.config.clone(),
                     defaults: None,
+                    copy: 0,
                 },
             },
             Activity::StopPostgres => Operation::StopPostgres { mode: StopMode::Immediate },

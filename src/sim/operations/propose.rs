@@ -21,7 +21,8 @@ pub fn propose(world: &mut World, at: usize, work: &mut Work, mut command: Comma
         daemon.unused_lease.declare(&mut command);
     }
     let ticket = *work.ticket.get_or_insert(work.token);
-    if matches!(command, Command::Initialised { .. }) {
+    if let Command::Initialised { copy, .. } = &mut command {
+        *copy = world.hosts[at].postgres.cluster().map_or(0, |cluster| cluster.copy);
         single_bootstrap::published(&mut world.checks, &world.hosts[at]);
     }
     let finding = switchover::proposed(world, at, &command);

@@ -113,7 +113,8 @@ async fn rejected_command_is_an_error() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = node(dir.path(), 0, &free_ports(1)).await;
     let (system_identifier, config) = (String::from("7"), json!({}));
-    let of_no_lease = Command::Initialised { epoch: 9, system_identifier, config, defaults: None };
+    let of_no_lease =
+        Command::Initialised { epoch: 9, system_identifier, config, defaults: None, copy: 0 };
     let answer =
         timeout(LONG, propose(&node, of_no_lease)).await.expect("the proposal gets a response");
     assert!(answer.is_err());

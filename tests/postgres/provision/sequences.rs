@@ -124,8 +124,13 @@ async fn assert_streaming_stops(daemon: &mut RealNode, server: &Server) {
 
 async fn initialize_other_cluster(daemon: &mut RealNode) {
     let (epoch, config) = (daemon.epoch(), json!({"ttl": 30}));
-    let command =
-        Command::Initialised { epoch, system_identifier: "7".into(), config, defaults: None };
+    let command = Command::Initialised {
+        epoch,
+        system_identifier: "7".into(),
+        config,
+        defaults: None,
+        copy: 0,
+    };
     execute_ok(daemon, Operation::Propose { command }).await;
     while daemon.0.view().cluster.system_identifier().is_none() {
         daemon.0.until_view_changes(Duration::from_millis(50)).await;

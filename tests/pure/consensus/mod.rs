@@ -260,6 +260,7 @@ impl Net {
             system_identifier: "7".into(),
             config: serde_json::json!({"ttl": 2, "loop_wait": 1, "retry_timeout": 1}),
             defaults: None,
+            copy: 0,
         };
         self.queue.push_back((holder, Input::Propose { ticket: 9, command: created }));
         self.run(6000);

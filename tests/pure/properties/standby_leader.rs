@@ -244,6 +244,7 @@ fn generate(random: &mut Random) -> Vec<Run> {
         system_identifier: "771".into(),
         config: config(false),
         defaults: None,
+        copy: 0,
     };
     log.commit(1, creation).expect("the cluster is created");
     let (mut remote, mut is_requested) = (any_remote(random), false);

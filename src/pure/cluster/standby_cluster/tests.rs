@@ -302,6 +302,7 @@ fn acknowledged_commits_bind_until_leader_is_demoted() {
         system_identifier: "771".into(),
         config: json!({"standby_cluster": {"host": "a"}}),
         defaults: None,
+        copy: 0,
     };
     assert_eq!(begun.apply(1, created), Outcome::Done);
     assert!(follows(&begun), "the cluster never was a primary cluster");

@@ -72,8 +72,8 @@ impl ClusterState {
                 self.release(epoch, shutdown, (hand_over_to, carried_out))
             }
             Command::Retime { epoch, ttl_ms, expected } => self.retime(epoch, ttl_ms, expected),
-            Command::Initialised { epoch, system_identifier, config, defaults } => {
-                self.initialised(index, epoch, system_identifier, (config, defaults))
+            Command::Initialised { epoch, system_identifier, config, defaults, copy } => {
+                self.initialised(index, epoch, (system_identifier, copy), (config, defaults))
             }
             Command::InitialiseFailed { epoch, node, reason, at } => {
                 self.initialise_failed(epoch, node, reason, at)
@@ -235,7 +235,7 @@ impl ClusterState {
         &mut self,
         index: u64,
         epoch: u64,
-        sysid: String,
+        (sysid, copy): (String, super::CopyId),
         (config, defaults): (Value, Option<SafeDefaults>),
     ) -> Outcome {
         if self.initialize == (Initialize::Done { system_identifier: sysid.clone() }) {
@@ -260,18 +260,19 @@ impl ClusterState {
                 lease.purpose = Purpose::Lead;
             }
             s.record_lowest_ttl();
-            s.name_first_leader(index);
+            s.name_first_leader(index, copy);
         })
     }
 
     /// Makes the founder the only member of the synchronous set. Without a set, a replica could be
     /// promoted without the founder's commits if the founder's daemon failed now.
-    fn name_first_leader(&mut self, index: u64) {
+    fn name_first_leader(&mut self, index: u64, copy: super::CopyId) {
         let is_synchronous = self.safe_defaults.is_some()
             && self.standby.is_none()
             && self.dynamic().synchronous_mode != SynchronousMode::Off;
         if let Some(leader) = self.leader().filter(|_| is_synchronous).map(str::to_owned) {
-            self.sync = Some(super::Sync { leader, ..super::Sync::default() });
+            let copies = (copy != 0).then(|| (leader.clone(), copy)).into_iter().collect();
+            self.sync = Some(super::Sync { leader, copies, ..super::Sync::default() });
             self.sync_version = index;
         }
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::events::Event;
+use super::leadership::is_zero;
 use super::lease_end::LeaseEnd;
 use super::peers;
 use super::{
@@ -147,6 +148,9 @@ pub enum Command {
         /// The first defaults, if every member can read them. Filled in by the consensus layer.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         defaults: Option<SafeDefaults>,
+        /// The copy ID of the founder's data, which the driver fills in. Zero without `defaults`.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        copy: CopyId,
     },
     /// Creating the cluster failed. This releases the lease.
     InitialiseFailed {

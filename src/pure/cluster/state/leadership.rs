@@ -88,7 +88,7 @@ pub struct Sync {
     pub floor: Option<(u32, Lsn)>,
 }
 
-fn is_zero(index: &u64) -> bool {
+pub(super) fn is_zero(index: &u64) -> bool {
     *index == 0
 }
 

@@ -128,7 +128,8 @@ mod tests {
             "the configuration shrinks"
         );
         let (system_identifier, config) = (String::from("7"), json!([&half, &half]));
-        let created = Command::Initialised { epoch: 1, system_identifier, config, defaults: None };
+        let created =
+            Command::Initialised { epoch: 1, system_identifier, config, defaults: None, copy: 0 };
         let error = ClusterState::default()
             .check_size(&created)
             .expect_err("the configuration is too large");

@@ -49,7 +49,8 @@ fn applied_commands_report_their_consequences() {
         (made.created, made.creation_failed, made.grant_refused)
     };
     let (system_identifier, config) = (String::from("8"), serde_json::Value::Null);
-    let created = Command::Initialised { epoch: 4, system_identifier, config, defaults: None };
+    let created =
+        Command::Initialised { epoch: 4, system_identifier, config, defaults: None, copy: 0 };
     assert_eq!(follows(Initialize::Absent, 1, created.clone()), (true, false, false));
     assert_eq!(follows(done(), 1, created), (false, false, false), "the cluster already exists");
     let (node, reason, at) = (String::from("a"), String::new(), String::new());

@@ -122,6 +122,7 @@ pub(crate) mod tests {
                 system_identifier,
                 config: nested(levels),
                 defaults: None,
+                copy: 0,
             },
             Command::SetMember { id: 2, member },
         ]

@@ -283,7 +283,8 @@ fn new_cluster_records_ttl_of_first_config() {
     let lease = Some(Lease::new(1, 4, 6000, Purpose::Initialise));
     let mut state = ClusterState { lease, initialize: Initialize::Absent, ..leaderless() };
     let (system_identifier, config) = (String::from("7"), serde_json::json!({"ttl": 3}));
-    let created = Command::Initialised { epoch: 4, system_identifier, config, defaults: None };
+    let created =
+        Command::Initialised { epoch: 4, system_identifier, config, defaults: None, copy: 0 };
     assert_eq!(state.apply(9, created), Outcome::Done);
     assert_eq!(state.lease.and_then(|lease| lease.lowest_ms), Some(3000));
 }

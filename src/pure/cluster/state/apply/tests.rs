@@ -21,7 +21,7 @@ fn failed_bootstrap_leaves_no_timeline() {
     assert_eq!(
         state.apply(
             10,
-            Command::Initialised { epoch: 2, system_identifier, config, defaults: None }
+            Command::Initialised { epoch: 2, system_identifier, config, defaults: None, copy: 0 }
         ),
         Outcome::Done
     );
@@ -306,8 +306,10 @@ fn cluster_is_initialized_only_once() {
     let mut state = ClusterState { lease, ..leaderless() };
     let mut created = |epoch, system_identifier: &str| {
         let (system_identifier, config) = (system_identifier.to_owned(), Value::Null);
-        state.apply(9, Command::Initialised { epoch, system_identifier, config, defaults: None })
-            == Outcome::Done
+        state.apply(
+            9,
+            Command::Initialised { epoch, system_identifier, config, defaults: None, copy: 0 },
+        ) == Outcome::Done
     };
     assert!(created(4, "7") && !created(4, "8") && !created(3, "7"));
     assert_eq!(state.config, None, "the repeated command changes nothing");
