@@ -147,7 +147,8 @@ impl Guard {
         let Some(process) = self.process.as_ref().filter(|p| !p.fires && runs) else { return };
         // The allowance of a host that has just resumed is not extended.
         let now = if ctx.now < self.waking_until { 0 } else { ctx.now };
-        let until = self.clock.when(process.deadline()).max(now) + self.delay_ms + KILL_MS_MAX;
+        // As in `fire`, the delay counts from the deadline.
+        let until = (self.clock.when(process.deadline()) + self.delay_ms).max(now) + KILL_MS_MAX;
         self.right_until = Some((process.epoch, until));
     }
 
