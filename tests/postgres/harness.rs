@@ -194,6 +194,7 @@ pub fn files(server: &Server, upstream: Option<&Server>) -> ConfFiles {
         signal: if upstream.is_some() { Signal::Standby } else { Signal::None },
         arguments: vec!["--cluster_name=demo".into()],
         keep_auto_conf: false,
+        is_isolated: false,
         owns_sync_names: false,
         number: 0,
     }

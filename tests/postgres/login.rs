@@ -138,8 +138,7 @@ async fn required_channel_binding_accepts_only_scram_over_tls() {
     let mut bound = server.clone();
     bound.connection.options.push(("channel_binding".into(), "require".into()));
     drop(bound.session("test").await.expect("the server offers SCRAM-SHA-256-PLUS"));
-    let pid_file = server.data_dir.join("postmaster.pid");
-    bound.connection.socket = Some(Socket { pid_file, account: server.run_as.clone() });
+    bound.connection.socket = Some(Socket::of(&server.data_dir, server.run_as.as_ref()));
     let refused = Session::open(&bound.connection, "test").await.err().expect("`trust` is refused");
     assert!(refused.is_denied() && Problem::from(refused).says("channel binding"));
 }
@@ -207,8 +206,7 @@ async fn socket_login_uses_server_os_user() {
     let mut wanted = files(&server, None);
     wanted.pg_hba = Some("local all postgres peer\n".into());
     server.connection.password = None;
-    server.connection.socket =
-        Some(Socket { pid_file: server.data_dir.join("postmaster.pid"), account: Some(account) });
+    server.connection.socket = Some(Socket::of(&server.data_dir, Some(&account)));
     server.start(&wanted, LONG, Ready::ReadWrite).await.expect("start");
     let current_user = sql(&server, "SELECT current_user").await;
     assert_eq!(current_user.as_deref(), Some("postgres"));

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 
 use crate::ctl::render::table::line;
+use surus_host::config::bin_dir::program_version;
 use surus_host::config::local_member::local_host;
 use surus_host::config::{check_bootstrap, find_bin_dir, load_file};
 use surus_host::os::account::Account;
@@ -19,6 +20,7 @@ use surus_host::postgres::provision::initdb::{
     POST_BOOTSTRAP_OPTIONS, bootstrap_arguments, initdb_arguments, script_dsn,
 };
 use surus_pure::config::command_words;
+use surus_pure::config::initdb::arguments;
 use surus_pure::config::redact::redacted_text;
 use surus_pure::config::{Bootstrap, Config, CreateMethod, CustomMethod, Dynamic, Postgresql};
 use surus_pure::postgres::guc::recovery::restored;
@@ -126,9 +128,10 @@ fn environment(postgresql: &Postgresql, more: &str) -> String {
 
 fn initdb(postgresql: &Postgresql, bootstrap: &Bootstrap) -> Vec<String> {
     let name = postgresql.bin_names.of("initdb");
-    let program = find_bin_dir(postgresql).map(|dir| dir.join(name).display().to_string());
-    let mut args = vec![program.unwrap_or_else(|_| String::from("initdb"))];
-    let options: Vec<String> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
+    let dir = find_bin_dir(postgresql).ok();
+    let program = dir.as_ref().map(|dir| dir.join(name).display().to_string());
+    let mut args = vec![program.unwrap_or_else(|| String::from("initdb"))];
+    let options = arguments(&bootstrap.initdb, dir.and_then(|dir| program_version(&dir)));
     args.extend(initdb_arguments(&options, &postgresql.superuser.username));
     if postgresql.superuser.password.is_some() {
         args.push("--pwfile=/proc/self/fd/N".into());
@@ -177,8 +180,8 @@ fn post_bootstrap_steps(
     let mut lines = vec![String::from("\nthen")];
     if bootstrap.methods.iter().any(is_custom) {
         lines.push(String::from(
-            "  after a custom method: run recovery (local connections need no password during \
-             recovery), compare the end of recovery with the target, set the superuser password, \
+            "  after a custom method: run recovery (only root and PostgreSQL's OS user can \
+             connect), compare the end of recovery with the target, set the superuser password, \
              restart",
         ));
         lines.push(limit("bootstrap.recovery_timeout", bootstrap.recovery_timeout_s));

@@ -93,6 +93,11 @@ pub(crate) fn server_at_start(config: &Postgresql, state_dir: &Path) -> Result<S
 
 /// Returns the connection to the local server, derived from the configuration file only.
 fn connection(config: &Postgresql, run_as: Option<&Account>) -> Connection {
+    let user = &config.superuser;
+    // Without credentials, only `peer` admits the superuser under the rules of a new cluster.
+    let may_need_peer = user.password.is_none() && !user.has_certificate();
+    let is_fallback = !config.use_unix_socket;
+    let socket = Socket { is_fallback, ..Socket::of(&config.data_dir, run_as) };
     Connection {
         host: local_host(config),
         port: config.port,
@@ -100,10 +105,7 @@ fn connection(config: &Postgresql, run_as: Option<&Account>) -> Connection {
         password: config.superuser.password.clone(),
         database: config.database.clone(),
         options: config.superuser.options.clone(),
-        socket: config.use_unix_socket.then(|| Socket {
-            pid_file: config.data_dir.join("postmaster.pid"),
-            account: run_as.cloned(),
-        }),
+        socket: (config.use_unix_socket || may_need_peer).then_some(socket),
         public_host: Some(config.connect_address.host.clone()),
         statement_ms: None,
     }

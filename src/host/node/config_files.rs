@@ -182,6 +182,7 @@ async fn files_in_role(
         signal: if standby.is_some() { Signal::Standby } else { Signal::None },
         arguments: command_line(&parameters).into_iter().chain(target).collect(),
         keep_auto_conf: false,
+        is_isolated: false,
         owns_sync_names: sync_names.is_some() && !keeps_own_names,
         number,
     })

@@ -1,4 +1,5 @@
 //! Bootstraps a cluster: runs initdb or a custom restore, recovers, and creates the initial roles.
+mod initdb;
 pub(crate) mod isolation;
 mod mode;
 pub(crate) mod repair;
@@ -22,7 +23,7 @@ use crate::postgres::process::command::Output;
 use crate::postgres::provision::initdb::script_dsn;
 use crate::postgres::{Connection, Server};
 use crate::state_files::APPENDED_HBA;
-use surus_pure::config::{CustomMethod, Postgresql};
+use surus_pure::config::{CustomMethod, PostgresSettings};
 use surus_pure::flow::bootstrap::INITDB;
 use surus_pure::operation::{Ran, Report, WipePermission};
 use surus_pure::postgres::conninfo::pgpass;
@@ -58,7 +59,7 @@ pub(crate) async fn create_cluster(
     let config = context.config();
     context.replace_recovery_progress(None);
     if method == INITDB {
-        return initdb(context, mode, &server).await;
+        return initdb::run(context, mode, &server).await;
     }
     let method = mode.method(context, method)?;
     let marker = server.data().bootstrap_marker()?;
@@ -103,48 +104,15 @@ async fn empty(context: &Rc<NodeContext>, server: &Server) -> Result<(), Problem
     done.map(|_| ())
 }
 
-async fn initdb(
-    context: &Rc<NodeContext>,
-    mode: &Mode,
-    server: &Server,
-) -> Result<Report, Problem> {
-    let (own, bootstrap) = (context.postgresql()?, mode.section(context));
-    empty(context, server).await?;
-    context.show_role(Role::Uninitialized);
-    let _doing = context.override_state(PgState::Initializing);
-    port_is_free(&own)?;
-    let options: Vec<String> = bootstrap.initdb.iter().map(|option| option.argument()).collect();
-    let user = &own.superuser;
-    let output = server.begin_initdb(&options, &user.username, user.password.as_ref()).await?;
-    append_hba(context, &bootstrap.pg_hba).await?;
-    if let Some(password) = &user.password
-        && roles::needing_scram(context)?.contains(&user.username)
-    {
-        server.replace_md5_of_initdb(password).await?;
-    }
-    Ok(ran(INITDB, output))
-}
-
-/// Returns an error if the port is in use. Otherwise the start would fail only after initdb.
-fn port_is_free(own: &Postgresql) -> Result<(), Problem> {
-    let host = own.listen_addresses.split(',').next().map(str::trim).unwrap_or_default();
-    let host = if matches!(host, "" | "*") { "0.0.0.0" } else { host };
-    match std::net::TcpListener::bind((host, own.port)) {
-        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse => Err(problem!(
-            "postgresql.listen: {host}:{} is in use by another process; {}",
-            own.port,
-            crate::os::debian::port_hint(own.port, &own.data_dir)
-                .unwrap_or_else(|| "stop that process or change the setting".into())
-        )),
-        _ => Ok(()),
-    }
+/// Returns true if the pg_hba.conf of initdb or of a backup is not used.
+fn is_hba_replaced(settings: &PostgresSettings) -> bool {
+    settings.pg_hba.is_some() || settings.parameter("hba_file").is_some()
 }
 
 /// Appends `bootstrap.pg_hba` once to the existing rules, unless `postgresql.pg_hba` replaces them.
 /// The lines of an earlier attempt are removed, because they may be the reason why it failed.
 async fn append_hba(context: &Rc<NodeContext>, lines: &[String]) -> Result<(), Problem> {
-    let given = context.settings().in_role(Role::Primary);
-    let replaced = given.pg_hba.is_some() || given.parameter("hba_file").is_some();
+    let replaced = is_hba_replaced(&context.settings().in_role(Role::Primary));
     let server = context.server()?;
     let record = server.state_dir.join(APPENDED_HBA);
     let earlier = server.files().read(&record)?.unwrap_or_default();
@@ -225,7 +193,7 @@ pub(crate) async fn verify_restored(
 /// Returns true if there is a pg_hba.conf, or rules from which to write one.
 fn has_rules(context: &NodeContext, server: &Server) -> Result<bool, Problem> {
     let given = context.settings().in_role(Role::Primary);
-    if given.pg_hba.is_some() || given.parameter("hba_file").is_some() {
+    if is_hba_replaced(&given) {
         return Ok(true);
     }
     if server.files().exists(&server.config_dir().join("pg_hba.conf"))? {
@@ -327,7 +295,7 @@ async fn prepare_recovery(
     // The messages of this server decide whether the restore is kept.
     files.arguments.push("--lc_messages=C".into());
     if let Mode::Restore { job, reserved_timeline } = mode {
-        files.arguments.extend(isolation::arguments(server).await?);
+        isolation::isolate(server, &mut files).await?;
         server.wal().reserve_timeline(job.timeline, *reserved_timeline)?;
     }
     if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {
@@ -337,6 +305,9 @@ async fn prepare_recovery(
     }
     let (writer, written) = (server.clone(), files.clone());
     server.held.changing(move || writer.write_conf_files(&written)).await??;
+    if matches!(mode, Mode::Member) {
+        isolation::make_private(server, &mut files).await;
+    }
     let marker = BootstrapMarker::of_method(method).at(phase.max(Phase::Recovering));
     server.mark_bootstrap(&marker).await?;
     files.signal = Signal::Keep;

@@ -114,8 +114,10 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
                 if progress.paused && pause != Some(Pause::AtTarget) {
                     pause = latest_pause(&server.log().log_lines()).or(pause);
                 }
+                let operators =
+                    Server { connection: server.script_connection().await?, ..server.clone() };
                 progress.hint =
-                    hint(&server, &progress, pause, step.check(STALL_THRESHOLD).is_err());
+                    hint(&operators, &progress, pause, step.check(STALL_THRESHOLD).is_err());
                 publish_progress(context, progress);
             }
         }
@@ -140,17 +142,17 @@ fn hint(
     pause: Option<Pause>,
     is_stalled: bool,
 ) -> String {
-    let Connection { host, port, user, .. } = &server.connection;
     if progress.paused {
+        let Connection { host, port, user, database, .. } = &server.connection;
+        let psql = CommandLine::new("sudo psql").option("-h", host).option("-p", port);
+        let psql = psql.option("-U", user).option("-d", database);
+        let resume = psql.option("-c", "SELECT pg_wal_replay_resume()");
         let reason = match pause {
             Some(Pause::AtTarget) => "at its target; inspect the data and, if it is correct,",
             Some(Pause::Requested) => "by pg_wal_replay_pause() before its target; to continue,",
             None => "for a reason that is not in the server log; to continue,",
         };
-        return format!(
-            "recovery is paused {reason} run `SELECT pg_wal_replay_resume()` (host {host}, port \
-             {port}, user {user}; no password is needed from this host)"
-        );
+        return format!("recovery is paused {reason} run `{resume}` on this member");
     }
     let file = awaited_file(&progress.doing);
     if let (true, Some(file)) = (is_stalled, file) {

@@ -40,12 +40,23 @@ pub fn local_host(config: &Postgresql) -> String {
 
 /// Returns the rule lists that lock Surus out of the local server in any role.
 pub fn local_lockouts(own: &Postgresql, settings: &PostgresSettings) -> Vec<Lockout> {
-    let sockets = settings.parameter("unix_socket_directories").and_then(|dirs| dirs.as_str());
-    let by_socket = own.use_unix_socket && sockets != Some("");
-    let way = if by_socket { Origin::Socket } else { Origin::from_host(&local_host(own)) };
-    let login = Login { way, database: Some(database(own)), user: &own.superuser.username };
+    let login = local_login(own, uses_socket(own, settings));
     let all = rule_lists(settings).into_iter();
     all.filter_map(|rules| find_lockout(rules, "Surus", &own.superuser, &login)).collect()
+}
+
+pub(super) fn has_sockets(settings: &PostgresSettings) -> bool {
+    settings.parameter("unix_socket_directories").and_then(|dirs| dirs.as_str()) != Some("")
+}
+
+pub(super) fn uses_socket(own: &Postgresql, settings: &PostgresSettings) -> bool {
+    own.use_unix_socket && has_sockets(settings)
+}
+
+/// Returns the login of Surus's sessions with the local server.
+pub(super) fn local_login(own: &Postgresql, by_socket: bool) -> Login<'_> {
+    let way = if by_socket { Origin::Socket } else { Origin::from_host(&local_host(own)) };
+    Login { way, database: Some(database(own)), user: &own.superuser.username }
 }
 
 /// Returns the rule lists that lock out the standbys of other nodes, and pg_rewind if it is used,

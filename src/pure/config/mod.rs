@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 
 pub mod dynamic;
 pub mod hba_check;
+pub mod initdb;
 pub(crate) mod keys;
 pub mod parse;
 pub mod public;

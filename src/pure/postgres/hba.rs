@@ -24,26 +24,10 @@ pub fn is_ours(text: &str) -> bool {
     text.starts_with(HEADER)
 }
 
-/// Returns a pg_hba.conf that trusts connections from this host and admits no other client.
-/// `addresses` are the host's addresses other than loopback.
-pub fn trusting(superuser: &str, replication: &str, addresses: &[String]) -> String {
-    let users: Vec<String> = [superuser, replication]
-        .iter()
-        .filter(|user| !user.is_empty())
-        .map(|user| format!("\"{}\"", user.replace('"', "\"\"")))
-        .collect();
-    let users = if users.is_empty() { String::from("all") } else { users.join(",") };
-    let mut networks = vec![String::from("127.0.0.1/32"), String::from("::1/128")];
-    for address in addresses {
-        let bits = if address.contains(':') { 128 } else { 32 };
-        networks.push(format!("{address}/{bits}"));
-    }
-    let mut text = format!("local all {users} trust\nlocal replication {users} trust\n");
-    for place in networks {
-        text.push_str(&format!("host all {users} {place} trust\n"));
-        text.push_str(&format!("host replication {users} {place} trust\n"));
-    }
-    text
+/// Returns a pg_hba.conf that admits only the superuser on a Unix socket, without a password. The
+/// permissions of the socket must keep other OS users out.
+pub fn trusting(superuser: &str) -> String {
+    format!("local all {} trust\n", quoted(superuser))
 }
 
 /// Returns the pg_hba entries that no PostgreSQL version can parse. With such an entry in the file,
@@ -179,23 +163,7 @@ fn token(line: &str) -> Option<(String, bool, &str)> {
     any.then_some((text, false, ""))
 }
 
-/// Returns rules that admit Surus while the passwords of a restored cluster are still unknown. They
-/// trust the roles that Surus uses, on the local socket and the host's own addresses.
-pub fn trust_lines(superuser: &str, replication: &str, addresses: &[String]) -> Vec<String> {
-    let superuser = if superuser.is_empty() { "all".to_string() } else { quoted(superuser) };
-    let mut lines = vec![
-        format!("local all {superuser} trust"),
-        format!("local replication {} trust", quoted(replication)),
-    ];
-    for address in addresses {
-        let mask = if address.contains(':') { 128 } else { 32 };
-        lines.push(format!("host all {superuser} {address}/{mask} trust"));
-        lines.push(format!("host replication {} {address}/{mask} trust", quoted(replication)));
-    }
-    lines
-}
-
-pub(super) fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
@@ -214,14 +182,8 @@ mod tests {
 
     /// Spec: B-20.
     #[test]
-    fn trusting_admits_only_local_host() {
-        let text = trusting("boss", "re\"pl", &["10.0.0.1".into(), "fe80::1".into()]);
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines[0], "local all \"boss\",\"re\"\"pl\" trust");
-        assert!(lines.contains(&"host all \"boss\",\"re\"\"pl\" 10.0.0.1/32 trust"), "{text}");
-        assert!(lines.contains(&"host replication \"boss\",\"re\"\"pl\" fe80::1/128 trust"));
-        assert!(lines.iter().all(|line| line.starts_with("local") || line.contains('/')));
-        assert!(trusting("", "", &[]).starts_with("local all all trust"));
+    fn trusting_admits_only_the_superuser_on_a_socket() {
+        assert_eq!(trusting("bo\"ss"), "local all \"bo\"\"ss\" trust\n");
     }
 
     #[test]
@@ -296,13 +258,5 @@ mod tests {
         ] {
             assert_eq!(unreadable(&[bad.to_owned()]), [bad]);
         }
-    }
-
-    #[test]
-    fn trust_lines_cover_only_own_roles_and_addresses() {
-        let lines = trust_lines("postgres", "rep", &["127.0.0.1".into(), "::1".into()]);
-        assert_eq!(lines[2], "host all \"postgres\" 127.0.0.1/32 trust");
-        assert_eq!(lines[5], "host replication \"rep\" ::1/128 trust");
-        assert_eq!(trust_lines("", "rep", &[])[0], "local all all trust");
     }
 }

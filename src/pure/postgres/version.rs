@@ -44,6 +44,8 @@ impl Feature {
     pub(crate) const READ_REPLICATION_SLOT: Feature = Feature(15);
     /// Logical decoding on standbys.
     pub const DECODING_ON_STANDBYS: Feature = Feature(16);
+    /// initdb enables data checksums, and has the option `--no-data-checksums`.
+    pub(crate) const CHECKSUMS_BY_DEFAULT: Feature = Feature(18);
     /// Include directives in pg_hba.conf. Earlier versions fail to start with them.
     pub const HBA_INCLUDES: Feature = Feature(16);
     /// Logical slots with the `failover` property, which PostgreSQL synchronizes to the standbys

@@ -124,9 +124,6 @@ fn rules(text: &str) {
     let lines: Vec<String> = text.lines().map(str::to_owned).collect();
     assert!(hba::unreadable(&lines).len() <= lines.len());
     drop(hba::file_text(&lines));
-    drop(hba::trusting(text, "replicator", &lines));
-    let own = hba::trust_lines("postgres", "replicator", &["10.0.0.1".to_owned()]);
-    assert!(hba::unreadable(&own).is_empty(), "the generated rules are valid");
     let login = Login { way: Origin::Socket, database: None, user: text };
     drop(login::refusal(&lines, &login));
 }

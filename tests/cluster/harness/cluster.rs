@@ -208,7 +208,8 @@ impl Cluster {
                 },
                 // `no-sync` has the same reason as `fsync: off`: on a busy disk, syncing each file
                 // takes longer than everything else.
-                "initdb": [{ "encoding": "UTF8" }, { "locale": "C" }, "data-checksums", "no-sync"],
+                // `trust` saves the SCRAM exchange in each of the tests' many logins.
+                "initdb": [{ "encoding": "UTF8" }, { "locale": "C" }, "no-sync", { "auth": "trust" }],
                 "pg_hba": [
                     "host replication replicator all scram-sha-256",
                     "host all all all scram-sha-256",

@@ -91,6 +91,13 @@ impl Node {
         self.column(statement)?.into_iter().next().flatten()
     }
 
+    /// Like [`Node::sql`], for a restored server in recovery, which has only a private socket.
+    pub fn private_sql(&self, statement: &str) -> Option<String> {
+        let session =
+            Sql::connect(self.data().to_str()?, self.at.postgresql, QUERY_TIMEOUT).ok()?;
+        session.value(statement).ok()?
+    }
+
     /// Returns true if PostgreSQL reports within `PROBE_TIMEOUT` that it is not in recovery.
     pub fn accepts_writes(&self) -> bool {
         let session = Sql::connect(&self.at.host, self.at.postgresql, PROBE_TIMEOUT);

@@ -205,7 +205,9 @@ fn pause_at_recovery_target_survives_daemon_and_machine_crash() {
             own["state"] == "starting after custom bootstrap"
                 && hint.contains("pg_wal_replay_resume")
         });
-        assert_eq!(rows(cluster).as_deref(), Some("1,2"));
+        let node = &cluster.nodes[0];
+        assert_eq!(node.private_sql("SELECT count(*) FROM t").as_deref(), Some("2"));
+        assert_eq!(node.sql("SELECT 1"), None, "the server has no TCP port");
     };
     assert_paused(&cluster);
     assert_reload_is_deferred(&cluster);
@@ -225,7 +227,7 @@ fn pause_at_recovery_target_survives_daemon_and_machine_crash() {
     let runs = lines(&dir.path().join("restore").display().to_string());
     assert_eq!(runs.len(), 1, "the restored data is reused: {runs:?}");
     assert!(lines(&post_bootstrap).is_empty() && !leads(&cluster));
-    cluster.nodes[0].sql("SELECT pg_wal_replay_resume()");
+    cluster.nodes[0].private_sql("SELECT pg_wal_replay_resume()");
     wait_until("the node to become leader", 60, || leads(&cluster));
     assert_eq!(rows(&cluster).as_deref(), Some("1,2"));
     assert_eq!(lines(&post_bootstrap).len(), 2);
@@ -245,7 +247,7 @@ fn assert_reload_is_deferred(cluster: &Cluster) {
         node.log_count("configuration changes are deferred until that has finished") > 0
     });
     assert_eq!(files(), before);
-    assert_ne!(node.sql("SHOW work_mem").as_deref(), Some("7MB"));
+    assert!(node.private_sql("SHOW work_mem").is_some_and(|value| value != "7MB"));
 }
 
 /// The signal file and settings written by the method are honored, and extra arguments are passed

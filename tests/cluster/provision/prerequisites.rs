@@ -3,7 +3,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::admin::single_node::{leads, single_node_spec};
 use crate::harness::cluster::{Cluster, bin_dir, wait_until};
@@ -44,26 +44,4 @@ fn missing_programs_nowayout_and_trust_rules_are_reported() {
         }
     }
     assert!(doctor.contains("trust rules") && doctor.contains("local all all (line"), "{doctor}");
-}
-
-/// Returns the `initdb` list of an example configuration.
-fn initdb_options(example: &str) -> Value {
-    let lines = example.lines().skip_while(|line| line.trim() != "initdb:").skip(1);
-    let option = |item: &str| match item.split_once(": ") {
-        Some((name, value)) => json!({name: value}),
-        None => json!(item),
-    };
-    lines.map_while(|line| line.trim().strip_prefix("- ")).map(option).collect()
-}
-
-#[test]
-fn example_configurations_create_no_trust_rules() {
-    let options = initdb_options(include_str!("../../../docs/reference/configuration.md"));
-    assert_eq!(options, initdb_options(include_str!("../../../src/tools/patroni/sample.yml")));
-    let Some(mut cluster) = Cluster::plan(single_node_spec(json!({}))) else { return };
-    cluster.edit(0, &json!({"bootstrap": {"initdb": options}}));
-    let doctor = start(&mut cluster);
-    let query = "SELECT count(*) FROM pg_hba_file_rules WHERE auth_method = 'trust'";
-    assert_eq!(cluster.nodes[0].sql(query).as_deref(), Some("0"));
-    assert!(!doctor.contains("trust rules"), "{doctor}");
 }

@@ -153,11 +153,12 @@ fn recovery_continues_to_target_after_wal_raises_limit() {
     let conf = json!({"recovery_target_name": "later", "recovery_target_action": "pause"});
     let pitr = method(&origin, (dir.path(), "restore"), "", conf);
     let Some(mut cluster) = started(json!({"method": "pitr", "pitr": pitr})) else { return };
-    let resume = |cluster: &Cluster| cluster.nodes[0].sql("SELECT pg_wal_replay_resume()::text");
+    let resume =
+        |cluster: &Cluster| cluster.nodes[0].private_sql("SELECT pg_wal_replay_resume()::text");
     wait_for_hint(&cluster, "paused at its target");
 
     let checkpointer = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'";
-    let pid = cluster.nodes[0].sql(checkpointer).and_then(|pid| pid.parse().ok());
+    let pid = cluster.nodes[0].private_sql(checkpointer).and_then(|pid| pid.parse().ok());
     process::signal(pid.expect("a checkpointer"), rustix::process::Signal::STOP);
     resume(&cluster).expect("the server responds");
     let history = cluster.nodes[0].data().join("pg_wal/00000002.history");

@@ -77,8 +77,7 @@ pub(crate) async fn recovery_files(
 ) -> Result<ConfFiles, Problem> {
     let own = context.postgresql()?;
     let (mut files, _) = prepare(context, server, method, overrides).await?;
-    let addresses = addresses(&server.connection.host, own.port).await;
-    let hba = trusting(&own.superuser.username, &own.replication.username, &addresses);
+    let hba = trusting(&own.superuser.username);
     files.arguments.push(format!("--hba_file={}", server.write_trusting_hba(hba).await?));
     Ok(files)
 }
@@ -134,11 +133,4 @@ async fn prepare(
         Signal::Recovery
     };
     Ok((files, how))
-}
-
-async fn addresses(host: &str, port: u16) -> Vec<String> {
-    match tokio::net::lookup_host((host, port)).await {
-        Ok(found) => found.map(|address| address.ip().to_string()).collect(),
-        Err(_) => Vec::new(),
-    }
 }

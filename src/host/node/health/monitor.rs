@@ -28,7 +28,7 @@ use surus_pure::cluster::failover::health;
 use surus_pure::cluster::failover::reception::shared_position;
 use surus_pure::config::POLL_MS_MAX;
 use surus_pure::postgres::guc::session_options::status_query_timeout_ms;
-use surus_pure::postgres::state::Role;
+use surus_pure::postgres::state::{PgState, Role};
 use surus_pure::postgres::wal::DEFAULT_SEGMENT_BYTES;
 use surus_pure::postgres::wal::timeline_history::Switch;
 use surus_pure::problem::Problem;
@@ -85,7 +85,9 @@ pub(super) async fn record_shutdown(context: &Rc<NodeContext>, found: Option<Arc
 
 async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
     let before = fingerprint(context);
-    if context.is_isolated() {
+    // The operation that awaits the recovery of a restored server has the only way to reach it.
+    let doing = context.seen.borrow().shown.doing.map(|(_, state)| state);
+    if context.is_isolated() || doing == Some(PgState::StartingAfterBootstrap) {
         let server = &mut context.seen.borrow_mut().server;
         (server.sql, server.sql_failure) = (None, None);
     } else if context.guarding.has_suspended() {

@@ -236,13 +236,13 @@ async fn port_in_use_is_detected_on_listen_address() {
     let cases = [("127.0.0.1, ::1", false), ("*", false), ("", false), ("192.0.2.1", true)];
     for (listen_addresses, is_free) in cases {
         own.listen_addresses = listen_addresses.into();
-        let found = port_is_free(&own);
+        let found = initdb::port_is_free(&own);
         assert_eq!(found.is_ok(), is_free, "{listen_addresses}");
         assert!(found.map_or_else(|why| why.says("is in use by another process"), |()| true));
     }
     drop(taken);
     own.listen_addresses = "127.0.0.1".into();
-    assert_eq!(port_is_free(&own), Ok(()));
+    assert_eq!(initdb::port_is_free(&own), Ok(()));
 }
 
 /// Missing checksums or a locale inherited from the host are noticed only when the cluster is full

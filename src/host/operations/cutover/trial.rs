@@ -39,7 +39,7 @@ pub(super) async fn check_rules(context: &NodeContext, server: &Server) -> Resul
 pub(super) async fn start_as_primary(context: &Rc<NodeContext>) -> Result<(), Problem> {
     let server = context.server()?;
     let mut files = config_files::files(context, &server, None).await?;
-    files.arguments.extend(isolation::arguments(&server).await?);
+    isolation::isolate(&server, &mut files).await?;
     (files.signal, files.keep_auto_conf) = (Signal::Keep, true);
     let started = server.start(&files, Duration::MAX, Ready::Accepting).await;
     started.context("the restored data does not start with this member's configuration")?;

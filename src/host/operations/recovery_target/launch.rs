@@ -70,7 +70,7 @@ pub(super) async fn has_low_limits(server: &Server) -> Result<bool, Problem> {
     let options = server.files().read(&server.data_dir.join("postmaster.opts"))?;
     let given: Vec<String> = options.unwrap_or_default().split('"').map(str::to_owned).collect();
     let mut needed = server.control().await?.settings;
-    if given.iter().any(|argument| argument == "--listen_addresses=") {
+    if given.iter().any(|argument| argument == "--max_worker_processes=0") {
         // An isolated server has no workers. Recovery without hot standby does not need them.
         needed.remove("max_worker_processes");
     }

@@ -51,6 +51,24 @@ pub struct Socket {
     pub pid_file: PathBuf,
     /// OS user to connect as, for `peer` authentication. `None` unless the daemon runs as root.
     pub account: Option<Account>,
+    /// Whether the socket is used only if the server refuses a login through TCP.
+    pub is_fallback: bool,
+}
+
+impl Socket {
+    /// Returns the settings for the socket of the server in `data_dir`.
+    pub fn of(data_dir: &Path, account: Option<&Account>) -> Socket {
+        let pid_file = data_dir.join("postmaster.pid");
+        Socket { pid_file, account: account.cloned(), is_fallback: false }
+    }
+}
+
+impl Connection {
+    /// Returns the settings to try after a refused login, if there are any.
+    pub(crate) fn fallback(&self) -> Option<Connection> {
+        let socket = self.socket.clone().filter(|socket| socket.is_fallback)?;
+        Some(Connection { socket: Some(Socket { is_fallback: false, ..socket }), ..self.clone() })
+    }
 }
 
 /// Opens a session with `config` (user, password, options) at the address of `to`. The caller must
@@ -69,12 +87,22 @@ pub async fn connect(to: &Connection, mut config: Config) -> Result<Open, Refusa
         _ => ChannelBinding::Prefer,
     });
     let permit = permits::acquire(to).await;
+    let Some(fallback) = to.fallback() else { return log_in(to, (config, permit)).await };
+    match log_in(to, (config.clone(), permit.clone())).await {
+        Err(refused) if refused.is_denied() => {
+            log_in(&fallback, (config, permit)).await.map_err(|_| refused)
+        }
+        other => other,
+    }
+}
+
+async fn log_in(to: &Connection, login: Login) -> Result<Open, Refusal> {
     match socket_path(to).await? {
         Some(path) => {
             let address = path.display().to_string();
-            open((config, permit), socket_stream(to, path).await?, NoTls, &address).await
+            open(login, socket_stream(to, path).await?, NoTls, &address).await
         }
-        None => connect_by_tcp(to, (config, permit)).await,
+        None => connect_by_tcp(to, login).await,
     }
 }
 
@@ -83,7 +111,7 @@ pub(crate) async fn socket_path(to: &Connection) -> Result<Option<PathBuf>, Refu
     if to.host.starts_with('/') {
         return Ok(Some(Path::new(&to.host).join(format!(".s.PGSQL.{}", to.port))));
     }
-    let Some(socket) = to.socket.clone() else { return Ok(None) };
+    let Some(socket) = to.socket.clone().filter(|it| !it.is_fallback) else { return Ok(None) };
     let read = move || Files::of(socket.account.as_ref()).read(&socket.pid_file);
     let read = blocking_serialized(&SOCKET_ACCESS, read).await;
     let text = read.and_then(|read| read).map_err(Refusal::NotThere)?;
@@ -331,7 +359,7 @@ mod tests {
     async fn hung_lock_file_read_blocks_only_one_thread() {
         let dir = tempfile::tempdir().expect("a directory");
         let pid_file = dir.path().join("postmaster.pid");
-        let socket = Some(Socket { pid_file, account: None });
+        let socket = Some(Socket { pid_file, account: None, is_fallback: false });
         let to = Connection { host: "127.0.0.1".into(), socket, ..Connection::default() };
         let held_lock = SOCKET_ACCESS.lock().await;
         let timeout = Duration::from_millis(50);

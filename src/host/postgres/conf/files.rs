@@ -28,6 +28,8 @@ pub struct ConfFiles {
     pub arguments: Vec<String>,
     /// Whether to keep the recovery settings that a custom bootstrap wrote to postgresql.auto.conf.
     pub keep_auto_conf: bool,
+    /// Whether the server is that of a restore, which is no server of the cluster.
+    pub is_isolated: bool,
     /// Whether Surus manages synchronous_standby_names. If so, a value set with ALTER SYSTEM is
     /// removed, because it would take precedence.
     pub owns_sync_names: bool,

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::log::warn_once::OrUnknown;
 use crate::os::procfs::{self, blocking};
+use crate::postgres::client::connect::Socket;
 use crate::postgres::conf::files::without_missing_includes;
 use crate::postgres::{Conf, DataDir, Server, Wal};
 use surus_pure::config::CustomMethod;
@@ -21,7 +22,7 @@ use surus_pure::problem::{Problem, problem};
 pub(crate) use record::RestoreRecord;
 
 const MARKER_PREFIX: &str = "bootstrap";
-/// The pg_hba file that allows passwordless local connections while restored passwords are unknown.
+/// The pg_hba file of a restored server, whose passwords are unknown and whose socket is private.
 const TRUSTING_HBA: &str = "surus_recovery_hba.conf";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -160,10 +161,11 @@ impl Server {
         Ok(name)
     }
 
-    /// Returns this server for use while that pg_hba file is in effect. Its `trust` rules cannot
-    /// satisfy `channel_binding=require`, so the session drops the requirement together with the
-    /// password that it protects.
+    /// Returns this server for use while that pg_hba file is in effect, which admits only sessions
+    /// on the Unix socket. Its `trust` rule cannot satisfy `channel_binding=require`, so the session
+    /// drops the requirement together with the password that it protects.
     pub(crate) fn under_trusting_hba(mut self) -> Server {
+        self.connection.socket = Some(Socket::of(&self.data_dir, self.run_as.as_ref()));
         if requires_channel_binding(&self.connection.options) {
             self.connection.options.push(("channel_binding".into(), "disable".into()));
             self.connection.password = None;

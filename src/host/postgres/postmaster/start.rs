@@ -189,7 +189,7 @@ impl Server {
         }
         self.wal().complete_first_segments();
         // A restore has a fixed target timeline, and needs the placeholders at the end of recovery.
-        let is_restore = self.data().is_unaccepted_restore()? && is_isolated(files);
+        let is_restore = self.data().is_unaccepted_restore()? && files.is_isolated;
         let skipped = if is_restore { Vec::new() } else { self.remove_skipped()? };
         if !skipped.is_empty() {
             tracing::info!(
@@ -307,10 +307,6 @@ impl Server {
             }
         }
     }
-}
-
-fn is_isolated(files: &ConfFiles) -> bool {
-    files.arguments.iter().any(|it| it == "--listen_addresses=")
 }
 
 impl DataDir<'_> {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::os::activity;
 use crate::os::procfs::{self, blocking, kill_all};
+use crate::postgres::client::session::Session;
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase};
 use crate::postgres::datadir::bulk_sync::BulkSync;
 use crate::postgres::process::command::{Output, Program, expand_option, option_name};
@@ -209,12 +210,17 @@ pub fn script_dsn(to: &Connection) -> String {
 
 impl Server {
     /// Returns the connection settings for an external command that runs as the PostgreSQL OS user.
-    /// The Unix socket is used if it is enabled and exists.
+    /// The Unix socket is used if Surus's own sessions use it.
     ///
     /// # Errors
     /// Returns an error if the lock file cannot be read.
     pub async fn script_connection(&self) -> Result<Connection, Problem> {
         let mut to = self.connection.clone();
+        if let Some(fallback) = to.fallback() {
+            let by_tcp = Connection { socket: None, ..to.clone() };
+            let is_denied = Session::open(&by_tcp, "Surus").await.is_err_and(|it| it.is_denied());
+            to = if is_denied { fallback } else { by_tcp };
+        }
         if to.socket.is_some() {
             let server = self.clone();
             let file = blocking(move || server.postmaster().pid_file()).await??;

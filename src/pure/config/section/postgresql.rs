@@ -171,6 +171,13 @@ pub struct PgUser {
     pub options: Vec<(String, String)>,
 }
 
+impl PgUser {
+    /// Returns true if the account is configured with a client certificate.
+    pub fn has_certificate(&self) -> bool {
+        self.options.iter().any(|(keyword, _)| keyword == "sslcert")
+    }
+}
+
 impl fmt::Debug for PgUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PgUser")

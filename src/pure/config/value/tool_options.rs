@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::scalar::setting_text;
 use crate::config::CommandOption;
+use crate::config::initdb::{CHECKSUMS, NO_CHECKSUMS};
 use crate::config::parse::reader::Section;
 use crate::config::parse::tree::{Kind, Node};
 use crate::problem::{Problem, problem};
@@ -132,6 +133,9 @@ fn of_pair(name: &str, value: &Node) -> Result<Option<CommandOption>, Problem> {
         return Err(problem!("the option `{name}` must have a single scalar value"));
     };
     Ok(match value {
+        Value::Bool(false) if name == CHECKSUMS => {
+            Some(CommandOption { name: NO_CHECKSUMS.into(), value: None })
+        }
         Value::Null | Value::Bool(false) => None,
         Value::Bool(true) => Some(CommandOption { name, value: None }),
         other => {

@@ -89,6 +89,34 @@ pub fn refusal(rules: &[String], login: &Login) -> Option<String> {
     Some(String::from("no rule matches"))
 }
 
+/// A rule that may decide a login.
+pub(crate) struct Candidate {
+    /// The authentication method. It is empty if the line includes other rules or is invalid.
+    pub method: String,
+    pub has_options: bool,
+}
+
+/// Returns the rules that may match a login, up to the first that certainly does.
+pub(crate) fn candidates(rules: &[String], login: &Login) -> Vec<Candidate> {
+    let mut found = Vec::new();
+    for line in rules.join("\n").replace("\\\n", "").split(['\n', '\r']) {
+        let fields = fields(line);
+        let Some(kind) = fields.first() else { continue };
+        let Some((method, options)) = method_and_options(&fields) else {
+            found.push(Candidate { method: String::new(), has_options: false });
+            continue;
+        };
+        let matched = match_rule(kind, &lists(line), login);
+        if matched != Match::No {
+            found.push(Candidate { method: method.to_owned(), has_options: !options.is_empty() });
+        }
+        if matched == Match::Yes {
+            break;
+        }
+    }
+    found
+}
+
 /// Returns true if a rule in the text of a pg_hba.conf may ask `name` for SCRAM authentication,
 /// which always fails for a password that is stored as an MD5 hash.
 pub fn requires_scram(rules: &str, name: &str) -> bool {
