@@ -11,7 +11,8 @@ use super::{Outcome, Stop};
 use surus_host::config;
 use surus_host::rest_client::is_local_host;
 pub use surus_host::rest_client::{
-    ACTION_WAIT, Client, Response, base, configured_endpoints, is_listening, local_endpoints, parse,
+    ACTION_WAIT, Client, Endpoint, Response, base, configured_endpoints, is_listening,
+    local_endpoints, parse,
 };
 use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::config::{Config, Fault, fingerprint};
@@ -44,6 +45,11 @@ impl OutageTimer {
 /// Creates the client. With `-d` or `DCS_URL`, the configuration supplies credentials but no
 /// addresses.
 pub fn open(arguments: &ClientOptions) -> Outcome<Client> {
+    let node = || load_named(&Search::of_process().node_file()?).ok();
+    Ok(configured(arguments)?.or_keys_of(node))
+}
+
+fn configured(arguments: &ClientOptions) -> Outcome<Client> {
     let url = arguments.dcs_url.clone();
     let url = url.or_else(|| Some(variable("DCS_URL")?.to_string_lossy().into_owned()));
     let mut config = load(&Search::of_process(), arguments.config_file.as_deref(), url.is_some())?;

@@ -110,6 +110,11 @@ impl Search {
         readable(&self.system_file)
     }
 
+    /// Returns the system file of this host's node, if this OS user can read it.
+    pub(super) fn node_file(&self) -> Option<PathBuf> {
+        readable(&self.system_file).ok()?
+    }
+
     fn node_default(&self) -> Outcome<PathBuf> {
         if self.has_content {
             return Ok(PathBuf::new());

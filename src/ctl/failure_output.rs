@@ -7,7 +7,7 @@ use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::api::bodies::cutover::Progress;
 use surus_pure::api::format::strip_output::OUTPUT_MARKERS;
 
-use crate::ctl::client::{Client, decode, parse};
+use crate::ctl::client::{Client, Endpoint, decode, parse};
 use crate::ctl::render::footer::footers;
 
 fn reports_failure(text: &str) -> bool {
@@ -38,12 +38,12 @@ pub(crate) fn for_cutover(client: &Client, progress: &Progress) -> Progress {
     Progress { problem: complete.or_else(|| progress.problem.clone()), ..progress.clone() }
 }
 
-/// Adds the output to the body of `/replica-build` from the member at `base`.
-pub(crate) fn for_build(client: &Client, base: &str, build: Value) -> Value {
+/// Adds the output to the body of `/replica-build` from this member.
+pub(crate) fn for_build(client: &Client, member: impl Into<Endpoint>, build: Value) -> Value {
     if !["build", "failures"].iter().any(|key| reports_failure(&build[*key].to_string())) {
         return build;
     }
-    let complete = client.get(base, "/why/replica-build").and_then(parse).ok();
+    let complete = client.get(member, "/why/replica-build").and_then(parse).ok();
     complete.filter(|body| body.get("machine").is_some()).unwrap_or(build)
 }
 

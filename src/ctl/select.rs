@@ -1,7 +1,7 @@
 //! Selects members by name and role from the `/cluster` response.
 use super::Outcome;
 use super::args::RoleChoice;
-use super::client::{self, Client};
+use super::client::{self, Client, Endpoint};
 use super::command::list;
 use super::render::row::Layout;
 use super::render::table::{self, line};
@@ -14,8 +14,8 @@ use surus_pure::quoting::{CommandLine, option};
 #[derive(Clone, Debug)]
 pub struct Member {
     pub name: String,
-    /// Base URL of the member's REST API, `http://host:port`.
-    pub base: String,
+    /// The member's REST API.
+    pub base: Endpoint,
     /// The member's object in the `/cluster` response.
     pub row: Row,
 }
@@ -68,7 +68,7 @@ pub fn print(scope: &str, body: &Cluster) {
 pub fn all(body: &Cluster) -> Vec<Member> {
     let member = |row: &Row| Member {
         name: row.name.clone(),
-        base: client::base(&row.api_url),
+        base: Endpoint::of_member(&row.name, &row.api_url),
         row: row.clone(),
     };
     body.members.iter().map(member).collect()

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use super::client::{ACTION_WAIT, Client, Response, listing};
+use super::client::{ACTION_WAIT, Client, Endpoint, Response, listing};
 use super::render::terminal;
 use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::cluster::progress::StepReport;
@@ -110,10 +110,15 @@ impl StepWatch {
 ///
 /// # Errors
 /// Returns an error if the request fails, or if no step progresses for [`ACTION_WAIT`].
-pub fn post(client: &Client, base: &str, path: &str, body: &Value) -> Result<Response, Problem> {
-    let (base, path, body) = (base.to_owned(), path.to_owned(), body.clone());
+pub fn post(
+    client: &Client,
+    to: impl Into<Endpoint>,
+    path: &str,
+    body: &Value,
+) -> Result<Response, Problem> {
+    let (to, path, body) = (to.into(), path.to_owned(), body.clone());
     watching(client, ACTION_WAIT, move |client| {
-        client.call("POST", &base, &path, Some(&body), NO_TIMEOUT)
+        client.call("POST", to, &path, Some(&body), NO_TIMEOUT)
     })?
 }
 

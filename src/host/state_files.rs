@@ -22,6 +22,8 @@ pub(crate) const RECENT_LOG: &str = "recent.log";
 pub(crate) const FIRST_FAILURES: &str = "first-failures.json";
 /// The self-signed certificate and its key.
 pub(crate) const REST_CERTIFICATE: &str = "rest.pem";
+/// A copy of the node's private keys, for `surus ctl`.
+pub(crate) const NODE_KEYS: &str = "node.key";
 /// The node key, and the Unix time at which it was first observed.
 pub(crate) const KEY_SINCE: &str = "key-since";
 /// Identifies the guard to the next daemon.
@@ -46,9 +48,10 @@ pub(crate) const TRIED_METHODS: &str = "tried-methods.json";
 pub(crate) const PATRONI_HISTORY: &str = surus_pure::adoption::history::SAVED;
 
 /// The files above that are read only if no other OS user has access to them.
-pub(crate) const PRIVATE: [&str; 10] = [
+pub(crate) const PRIVATE: [&str; 11] = [
     AHEAD,
     REST_CERTIFICATE,
+    NODE_KEYS,
     KEY_SINCE,
     GUARD,
     POSTMASTER,

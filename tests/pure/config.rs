@@ -281,7 +281,7 @@ fn raft_password_is_required_for_remote_access() {
     };
     assert_eq!(access(WITNESS), (PeerAccess::Members, false), "no partners are configured");
     let here = with("self_addr: 127.0.0.1:1, partner_addrs: ['[::1]:2', 'localhost:3']");
-    assert_eq!(access(&here), (PeerAccess::Loopback, true));
+    assert_eq!(access(&here), (PeerAccess::Loopback, false));
     let insecure = others.replace("}", ", insecure: true}");
     assert_eq!(access(&insecure), (PeerAccess::Insecure, true));
     let empty = others.replace("}", ", password: ''}");

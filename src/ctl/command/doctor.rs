@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use self::text::{describe, severity_label};
 use crate::ctl::args::{Doctor, Format};
-use crate::ctl::client::{Client, concurrently, parse};
+use crate::ctl::client::{Client, Endpoint, concurrently, parse};
 use crate::ctl::render::table::{self, Column, Row, line};
 use crate::ctl::{Outcome, Stop, select};
 use surus_pure::doctor::{Finding, Severity, merged, query_failed, without_raft};
@@ -103,7 +103,7 @@ fn collect(client: &Client, cluster: Option<&str>) -> Outcome<Vec<Finding>> {
     Ok(merged(&reports))
 }
 
-fn query(client: &Client, endpoint: &str) -> Result<Value, Problem> {
+fn query(client: &Client, endpoint: impl Into<Endpoint>) -> Result<Value, Problem> {
     client.call("GET", endpoint, "/doctor", None, RESPONSE_TIMEOUT).and_then(parse)
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Parser, ValueEnum};
 use serde_json::{Map, Value, json};
 
-use crate::ctl::client::{self, Client};
+use crate::ctl::client::{self, Client, Endpoint};
 use crate::ctl::config_file::ConfigOption;
 use crate::ctl::render::table;
 use crate::ctl::{Outcome, Stop};
@@ -52,11 +52,11 @@ pub(crate) fn perform(arguments: &Arguments) -> Outcome {
     Ok(())
 }
 
-/// Requests the dump of the daemon at `base`.
-fn request(client: &Client, base: &str) -> Result<Value, Problem> {
+/// Requests the dump of one daemon.
+fn request(client: &Client, to: &Endpoint) -> Result<Value, Problem> {
     // A frozen daemon fails this request much sooner than the next one.
-    client.get(base, "/liveness")?;
-    let mut dump = client::parse(client.call("GET", base, "/dump?history", None, DUMP_WAIT)?)?;
+    client.get(to, "/liveness")?;
+    let mut dump = client::parse(client.call("GET", to, "/dump?history", None, DUMP_WAIT)?)?;
     // A member that is refused for its version still responds, and may not hide everything.
     hide_private(&mut dump);
     Ok(dump)
@@ -68,7 +68,7 @@ fn local_dump(client: &Client) -> Outcome<Value> {
     let config = client.config.as_ref().ok_or("no configuration")?;
     let (mut errors, mut is_listening) = (Vec::new(), false);
     for endpoint in client::local_endpoints(config) {
-        match request(client, &endpoint) {
+        match request(client, &Endpoint::from(&endpoint)) {
             Ok(dump) if dump["node"] == config.name => return Ok(dump),
             Ok(dump) => errors.push(format!("{endpoint} belongs to node {}", dump["node"])),
             Err(error) => {
@@ -99,7 +99,8 @@ fn all_dumps(client: &Client) -> Outcome<Value> {
     let members = own["cluster"]["members"].as_object().into_iter().flat_map(Map::values);
     let others: Vec<Value> = members.filter(|it| it["name"] != own["node"]).cloned().collect();
     let results = client::concurrently(&others, |member| {
-        request(client, &client::base(member["api_url"].as_str().unwrap_or_default()))
+        let text = |key: &str| member[key].as_str().unwrap_or_default();
+        request(client, &Endpoint::of_member(text("name"), text("api_url")))
     });
     let (mut found, mut unreachable) = (vec![own], Map::new());
     for (member, result) in others.iter().zip(results) {

@@ -116,6 +116,14 @@ async fn session(
     let mut refusals = Vec::new();
     for member in all.iter().filter(is_match) {
         let Some(to) = login.at(&member.row) else { continue };
+        if let Some(other) = task.member.as_ref().and_then(|_| sharing_address(all, member)) {
+            refusals.push(format!(
+                "{}: the running member {other} has the same address; set \
+                 postgresql.connect_address of each to an address that reaches only that member",
+                member.name
+            ));
+            continue;
+        }
         let session = match Session::open_for_user(&to, APPLICATION).await {
             Ok(session) => session,
             Err(refused) => {
@@ -130,6 +138,17 @@ async fn session(
     }
     refusals.iter().for_each(|refusal| eprintln!("{refusal}"));
     None
+}
+
+/// Returns another member whose server may respond at the address of `member`. A server does not
+/// know its member's name, so a session cannot tell the two apart.
+fn sharing_address<'a>(all: &'a [Member], member: &Member) -> Option<&'a str> {
+    let runs = |other: &Member| {
+        ["running", "streaming", "in archive recovery"].contains(&other.row.state.as_str())
+    };
+    let mut others = all.iter().filter(|other| other.name != member.name && runs(other));
+    let found = others.find(|other| other.row.address() == member.row.address());
+    found.map(|other| other.name.as_str())
 }
 
 /// Resets the session state left by the previous statement, such as a temporary table or an open
@@ -338,5 +357,16 @@ mod tests {
         let rows = vec![["a", "b"].map(|cell| Some(String::from(cell))).to_vec()];
         let table = Table { names, rows, ..Table::default() };
         assert!(render("--format pretty", &table).contains("| a        | b        |"));
+    }
+
+    #[test]
+    fn address_of_another_running_member_is_ambiguous() {
+        let row = |name: &str, host: &str, state: &str| serde_json::json!({"name": name, "host": host, "port": 5432, "state": state});
+        let members =
+            [row("n1", "a", "running"), row("n2", "a", "stopped"), row("n3", "b", "streaming")];
+        let all =
+            select::all(&crate::ctl::testing::typed(&serde_json::json!({"members": members})));
+        let shared: Vec<_> = all.iter().map(|member| sharing_address(&all, member)).collect();
+        assert_eq!(shared, [None, Some("n1"), None]);
     }
 }

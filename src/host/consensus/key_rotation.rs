@@ -9,7 +9,7 @@ use actix::prelude::*;
 use tokio::sync::oneshot;
 
 use super::{Consensus, KEYS_WRITTEN};
-use crate::peer::{KEYS_MAX, OwnKeys};
+use crate::peer::{KEYS_MAX, OwnKeys, rest_proof};
 use crate::storage::raft_log::{LogWrite, PrivateKey};
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::problem::{Problem, ResultExt};
@@ -68,6 +68,12 @@ impl Consensus {
             self.keyring.keys = keys;
             Ok(current)
         });
-        reply.send(used).ok();
+        // The client's next request needs the copy. This thread must not wait for the disk.
+        let (dir, keys) = (self.keyring.copied_to.clone(), self.keyring.keys.clone());
+        let Some(dir) = dir else { return drop(reply.send(used)) };
+        tokio::task::spawn_blocking(move || {
+            rest_proof::save_keys(&dir, &keys);
+            reply.send(used).ok();
+        });
     }
 }

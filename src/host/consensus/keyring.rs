@@ -1,4 +1,6 @@
 //! This node's private keys, and new keys that are being written to disk.
+use std::path::PathBuf;
+
 use tokio::sync::oneshot;
 
 use crate::storage::raft_log::PrivateKey;
@@ -13,10 +15,12 @@ pub struct Keyring {
     pub keys: Vec<PrivateKey>,
     /// The keys that take effect once they are on disk, or `None` if no rotation is in progress.
     pub next: Option<Next>,
+    /// The directory that has a copy of the keys for `surus ctl`, if any.
+    pub copied_to: Option<PathBuf>,
 }
 
 impl Keyring {
     pub fn new(keys: Vec<PrivateKey>) -> Keyring {
-        Keyring { keys, next: None }
+        Keyring { keys, next: None, copied_to: None }
     }
 }

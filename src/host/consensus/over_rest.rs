@@ -14,7 +14,8 @@ use tokio::sync::oneshot;
 
 use super::Consensus;
 use crate::os::rng::random_id;
-use crate::rest_client::{Client, base, parse};
+use crate::peer::OwnKeys;
+use crate::rest_client::{Client, Endpoint, base, parse};
 use surus_pure::api::failsafe::{self, PromiseRequest};
 use surus_pure::cluster::{Millis, RaftId};
 use surus_pure::config::Config;
@@ -75,9 +76,12 @@ impl Consensus {
         let cluster_id = self.core.founding_record().cluster_id.as_deref().unwrap_or_default();
         let name = cluster.name_of(own).unwrap_or_default();
         let body = failsafe::request(name, cluster_id, (epoch, ttl_ms), facts);
+        let endpoint = Endpoint::of_member(cluster.name_of(id).unwrap_or_default(), &endpoint);
+        // The request must not depend on the disk, which has the other copy of the keys.
+        let keys = OwnKeys::new(&self.keyring.keys).unwrap_or_default();
         tokio::task::spawn_blocking(move || {
             let config = config.read().unwrap_or_else(PoisonError::into_inner).clone();
-            let client = Client::pinned(Some((*config).clone()), vec![endpoint.clone()], pin);
+            let client = Client::for_member((*config).clone(), &endpoint, pin).with_keys(keys);
             let answer = client.call("POST", &endpoint, "/failsafe", Some(&body), RESPONSE_TIMEOUT);
             let renewal = Renewal { epoch, serial, nonce };
             answers.do_send(Answered(id, renewal, answer.and_then(parse)));

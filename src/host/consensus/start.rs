@@ -17,7 +17,7 @@ use crate::guard::deadline::SharedDeadline;
 use crate::os::clock;
 use crate::os::rng::random_id;
 use crate::os::ticker::Ticker;
-use crate::peer::{Access, Hello, OwnKeys, PeerEvent, Peers};
+use crate::peer::{Access, Hello, OwnKeys, PeerEvent, Peers, rest_proof};
 use crate::storage::load::{founding_record_of, restored};
 use crate::storage::raft_log::{
     Identity, Loaded, LogStore, LogWrite, LogWriter, PrivateKey, SledLog,
@@ -98,7 +98,8 @@ async fn build(mut parts: Parts) -> Result<Addr<Consensus>, Problem> {
     let pki = raft_pki_at_start(&config).map_err(|fault| fault.to_string())?;
     let lost = |error: Problem| format!("{error}; {}", state_dir_advice::advice(&config));
     let record = founding_record_of(&parts.loaded).map_err(lost)?;
-    let keyring = Keyring::new(identify(&mut parts, &record).context("raft.data_dir")?);
+    let mut keyring = Keyring::new(identify(&mut parts, &record).context("raft.data_dir")?);
+    rest_proof::save_keys(keyring.copied_to.insert(config.raft.data_dir.clone()), &keyring.keys);
     let keys = OwnKeys::new(&keyring.keys)?;
     let member = Member { key: keys.current(), ..member_of(&config) };
     let scope = config.qualified_scope();

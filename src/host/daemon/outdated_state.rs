@@ -15,7 +15,7 @@ use crate::os::systemd::Notifier;
 use crate::postgres::Server;
 use crate::rest::Interface;
 use crate::rest::handle::Handle;
-use crate::rest_client::{Client, base, parse};
+use crate::rest_client::{Client, Endpoint, parse};
 use crate::state_files;
 use crate::storage::decommission;
 use crate::storage::load::{founding_record_of, restored};
@@ -162,7 +162,8 @@ async fn await_decision(
 /// Requests the status of all other members concurrently.
 async fn ask_members(client: &Client, scope: &str, stored: &StoredCluster) -> Vec<OtherMember> {
     let request = |member: &Member| {
-        let (client, endpoint) = (client.clone(), base(&member.api_url));
+        let (client, endpoint) =
+            (client.clone(), Endpoint::of_member(&member.name, &member.api_url));
         tokio::task::spawn_blocking(move || client.get(&endpoint, "/patroni").and_then(parse))
     };
     let requests: Vec<_> = stored.others.iter().map(request).collect();

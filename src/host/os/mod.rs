@@ -18,6 +18,7 @@ pub(crate) mod pulse;
 pub mod rlimit;
 pub mod rng;
 pub(crate) mod shared_file;
+pub(crate) mod socket_owner;
 pub(crate) mod systemd;
 pub mod ticker;
 pub(crate) mod timer_slack;

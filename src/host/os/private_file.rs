@@ -46,6 +46,14 @@ pub fn read(path: &Path) -> io::Result<Option<String>> {
     Ok(String::from_utf8(text).ok())
 }
 
+/// Returns the contents of a file that any OS user may have written, or `None` if it is absent.
+///
+/// # Errors
+/// Returns an error if the file cannot be read.
+pub(crate) fn read_untrusted(path: &Path) -> io::Result<Option<String>> {
+    open(path)?.map(|file| io::read_to_string(file.take(BYTES_MAX))).transpose()
+}
+
 /// Removes the group's access to a file of this OS user in a directory of this OS user, so that
 /// [`read`] trusts the file again. With `fsGroup`, Kubernetes grants that access at every start of a
 /// pod. A file that all users can access, or that has a second name, is not changed.

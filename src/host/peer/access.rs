@@ -81,7 +81,7 @@ impl Key {
 pub enum Access {
     /// Peers that prove knowledge of one of these keys.
     Key(Keys),
-    /// Only processes on this host.
+    /// Only processes of root and of the daemon's OS user on this host.
     Loopback,
     /// All peers: `raft.insecure`.
     Everybody,
@@ -97,6 +97,8 @@ pub struct AuthRequirement {
     pub keys: Option<Keys>,
     /// Whether the peer is admitted without a password.
     pub is_open: bool,
+    /// Whether `is_open` applies only if root or the daemon's OS user owns the peer's socket.
+    pub checks_owner: bool,
     /// The token with which this node joins.
     pub token: Option<JoinToken>,
 }
@@ -154,7 +156,8 @@ impl Access {
         };
         let token = self.token().cloned();
         if keys.is_some() || is_open || token.is_some() || known.may_admit() {
-            return Ok(AuthRequirement { keys, is_open, token });
+            let checks_owner = is_open && *self == Access::Loopback;
+            return Ok(AuthRequirement { keys, is_open, checks_owner, token });
         }
         Err(problem!(
             "{ip} is not admitted without a password; set the same raft.password on every node of \

@@ -1,12 +1,15 @@
 //! Tests when and where a node dials. A test of the backoff starts with a backoff that is longer
 //! than the test, so the result does not depend on the speed of the machine.
+use std::os::unix::fs::fchown;
 use std::time::Duration;
 
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{sleep, timeout};
 
 use super::{Access, Hello, OwnKeys, PeerEvent, Peers};
 use crate::storage::raft_log::PrivateKey;
+use crate::testing::prerequisite::has_root;
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::config::HostPort;
 
@@ -149,4 +152,39 @@ async fn other_cluster_is_reported_while_it_responds_with_same_scope() {
     })
     .await;
     assert_eq!(a.peers.other_clusters(), [].into());
+}
+
+/// Forwards connections to `node`. The OS user 65534 owns the accepted sockets if `as_listener` is
+/// true, and otherwise the sockets that connect to `node`.
+async fn relay_of_other_user(node: &Node, as_listener: bool) -> HostPort {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let port = listener.local_addr().expect("the listener is bound").port();
+    let target = node.peers.local_addr();
+    tokio::spawn(async move {
+        while let Ok((mut accepted, _)) = listener.accept().await {
+            let mut dialed = TcpStream::connect(target).await.expect("the node listens");
+            let foreign = if as_listener { &accepted } else { &dialed };
+            fchown(foreign, Some(65_534), None).expect("root may change the owner");
+            tokio::io::copy_bidirectional(&mut accepted, &mut dialed).await.ok();
+        }
+    });
+    HostPort { host: "127.0.0.1".into(), port }
+}
+
+/// Spec: SEC-5.
+#[tokio::test]
+async fn loopback_without_password_refuses_other_os_users_in_both_directions() {
+    if !has_root() {
+        return;
+    }
+    for as_listener in [true, false] {
+        let (mut a, mut b) = (Node::start(1, "c").await, Node::start(2, "c").await);
+        a.peers.set_targets(vec![relay_of_other_user(&b, as_listener).await]);
+        let refusing = if as_listener { &mut a } else { &mut b };
+        let names_user = |event: &PeerEvent| match event {
+            PeerEvent::Refused { reason, .. } => reason.says("the peer has UID 65534"),
+            other => panic!("{other:?}"),
+        };
+        refusing.expect(names_user).await;
+    }
 }

@@ -31,7 +31,7 @@ use tokio::time::timeout;
 
 pub use self::trust::check_credentials;
 pub(crate) use self::trust::validate_hello;
-use self::trust::{detect_duplicate_id, shown, signer};
+use self::trust::{check_owner, detect_duplicate_id, shown, signer};
 use super::access::{AuthRequirement, Key, Keys};
 use super::hello::{self, End, Exchange, Hello, NONCE_BYTES, Opening};
 use super::identity::{Own, OwnKeys, PeerCredentials, Proof, Session};
@@ -126,6 +126,8 @@ struct Side<'a> {
     own: Own,
     demand: &'a AuthRequirement,
     known: &'a watch::Receiver<KnownKeys>,
+    /// Why the peer's OS user is not admitted without a member's key or a token, if that is so.
+    stranger: Option<Problem>,
 }
 
 /// Performs the handshake within `limit` on the connection that `open` establishes.
@@ -136,9 +138,12 @@ pub async fn perform(
     demand: &AuthRequirement,
     limit: Duration,
 ) -> Result<Established, Failure> {
-    let side = Side { end, own: own.borrow_and_update().clone(), demand, known };
+    let current = own.borrow_and_update().clone();
     let steps = async {
         let Opened { stream, binding, shown } = open.await.map_err(connection_lost)?;
+        // A dialed socket has an owner only once it is accepted, which the TLS handshake shows.
+        let stranger = demand.checks_owner.then(|| check_owner(&stream).err()).flatten();
+        let side = Side { end, own: current, demand, known, stranger };
         side.check_issuer(shown).map_err(Failure::Refused)?;
         let (mut reader, mut writer) = split(stream);
         let session = Session { end, binding };
@@ -189,7 +194,8 @@ async fn negotiate(
     let own = &side.own.hello;
     let (of_cluster, admitted) = (
         hello::check_cluster(own, &hello),
-        check_credentials(&side.known.borrow(), &hello, &shown),
+        check_credentials(&side.known.borrow(), &hello, &shown)
+            .map_err(|why| side.stranger.clone().unwrap_or(why)),
     );
     let certified = side.own.pki.check(&side.known.borrow(), &hello, shown.certificate.as_ref());
     // A token admits a node, but does not authorize it to speak for a cluster.

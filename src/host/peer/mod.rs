@@ -27,6 +27,7 @@ mod panic_tests;
 mod pki;
 mod queue;
 mod report_delta;
+pub(crate) mod rest_proof;
 mod routes;
 mod tls;
 pub(super) mod wire;

@@ -21,20 +21,23 @@ use std::sync::Arc;
 use actix_web::dev::Server;
 use actix_web::http::Method;
 use actix_web::{HttpRequest, HttpResponse, web};
+use percent_encoding::percent_decode;
 
 use self::body::Body;
 use self::health_check_clients::Balancers;
 use self::reply::{Reply, render};
 use self::routes::read::parameters;
 pub use self::server::interface::Interface;
-use self::server::listener::{Certified, Encrypted};
+use self::server::listener::{Certified, Encrypted, Owner};
 use self::server::tls::Tls;
 use crate::os::{clock, listen};
 use crate::rest::handle::Handle;
 use surus_pure::api::admin::fields;
+use surus_pure::api::auth::recipient::{self, CLUSTER_HEADER, MEMBER_HEADER, Recipient};
 use surus_pure::api::auth::roles;
 use surus_pure::api::snapshot::Snapshot;
 use surus_pure::config::{HostPort, RestRole};
+use surus_pure::consensus::recovery::quorum_loss::original_id;
 
 /// Maximum number of connections waiting to be accepted.
 const BACKLOG: i32 = 1024;
@@ -96,11 +99,24 @@ async fn dispatch(
     let _in_progress = server::idle_timeout::InProgress::begin();
     let paced = auth::rate_limit::throttle(&request, &handle).await;
     let config = current(&handle);
-    let reply = match paced {
+    let reply = match paced.and_then(|()| check_recipient(&request, &handle)) {
         Ok(()) => route(&request, payload, &handle).await,
         Err(refusal) => refusal,
     };
     auth::audit::name(&request, render(reply, &config.restapi))
+}
+
+/// Refuses a request that names another member than this one.
+fn check_recipient(request: &HttpRequest, handle: &Handle) -> Result<(), Reply> {
+    let header = |name: &str| {
+        let value = request.headers().get(name).map(|value| value.as_bytes());
+        percent_decode(value.unwrap_or_default()).decode_utf8_lossy()
+    };
+    let (name, cluster_id) = (header(MEMBER_HEADER), header(CLUSTER_HEADER));
+    let (config, view) = (current(handle), handle.view.borrow().clone());
+    let own = Recipient { name: &config.name, cluster_id: original_id(&view.raft.cluster_id) };
+    let wanted = Recipient { name: &name, cluster_id: original_id(&cluster_id) };
+    recipient::check(wanted, own).map_err(Reply::from)
 }
 
 async fn route(request: &HttpRequest, payload: web::Payload, handle: &Handle) -> Reply {

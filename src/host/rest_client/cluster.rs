@@ -1,29 +1,38 @@
 //! Discovers the members of a cluster from the first member that responds.
 use std::collections::BTreeSet;
+use std::sync::PoisonError;
 use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
 
 use super::endpoints::{base, check_same_cluster, is_local_host, member_endpoints};
+use super::recipient::KnownCluster;
 use super::{Client, is_listening, parse};
 use crate::storage::offline_dump;
+use surus_pure::consensus::recovery::quorum_loss::original_id;
 use surus_pure::problem::{Problem, problem};
 
 impl Client {
     /// Records the certificate fingerprints that a member reports. If the response could have been
     /// modified in transit, they are used only if the configuration names no trusted certificates.
     pub(super) fn record_pins(&self, endpoint: &str, body: &Value) {
-        let (url, _) = self.route("GET", endpoint, "/cluster");
+        let url = self.route("GET", endpoint, "/cluster").url;
         let is_authentic = url.strip_prefix("http://").is_none_or(is_local_host);
         let cacert = self.config.as_ref().and_then(|config| config.ctl.tls.cacert.as_ref());
         if is_authentic || cacert.is_none() {
-            self.pins.record(&body["surus"]["members"], is_authentic);
+            self.pins.record(&body["surus"], is_authentic);
         }
     }
 
     /// Returns the body of `/cluster` from a member that has a quorum. If there is none, returns
     /// the first response, which then reports the missing quorum.
     pub fn cluster(&self) -> Result<Value, Problem> {
+        let body = self.find_cluster()?;
+        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = KnownCluster::of(&body);
+        Ok(body)
+    }
+
+    fn find_cluster(&self) -> Result<Value, Problem> {
         let (mut tried, mut errors, mut best) = (BTreeSet::new(), Vec::new(), None);
         // The first endpoint usually suffices. The others are queried together, so that the timeouts
         // of lost hosts do not add up.
@@ -101,10 +110,18 @@ impl Client {
             own.into_iter().chain(self.endpoints.clone()).chain(member_endpoints(members));
         let mut endpoints = endpoints.filter(|endpoint| {
             let body = self.get(endpoint, "/cluster").and_then(parse);
-            body.and_then(|body| self.check_cluster(endpoint, body, Some(&cluster))).is_ok()
+            let body = body.and_then(|body| self.check_cluster(endpoint, body, Some(&cluster)));
+            body.is_ok_and(|body| !is_other_group(&cluster, &body))
         });
         endpoints.next().ok_or_else(|| "No member responded".into())
     }
+}
+
+/// Returns true if two bodies of `/cluster` are from different Raft groups. A standby cluster can
+/// have the scope and the system identifier of its source.
+fn is_other_group(first: &Value, second: &Value) -> bool {
+    let ids = [first, second].map(|body| body["surus"]["cluster_id"].as_str().map(original_id));
+    matches!(ids, [Some(a), Some(b)] if a != b)
 }
 
 /// Returns true if two bodies of `/cluster` differ in scope or system identifier.

@@ -1,9 +1,10 @@
 //! Derives the base URLs of a cluster's nodes from the configuration and from a node's response.
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{SocketAddr, ToSocketAddrs};
 
 use serde_json::Value;
 
 use crate::config::local_member::scheme;
+use crate::os::socket_owner::is_local_address;
 use surus_pure::config::{Config, HostPort, REST_PORT};
 use surus_pure::problem::{Problem, problem};
 
@@ -45,19 +46,6 @@ pub fn base(url: &str) -> String {
 pub fn is_local_host(at: &str) -> bool {
     let resolved: Vec<SocketAddr> = at.to_socket_addrs().into_iter().flatten().collect();
     !resolved.is_empty() && resolved.iter().all(is_local_address)
-}
-
-/// Returns true if the address is local. For a local destination, the kernel selects the same
-/// address as the source, and this check sends no packet. Binding to the address would prove
-/// nothing, because `net.ipv4.ip_nonlocal_bind` allows binding to remote addresses.
-fn is_local_address(at: &SocketAddr) -> bool {
-    let any: IpAddr = match at {
-        SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let socket = UdpSocket::bind((any, 0));
-    let sender = socket.and_then(|socket| socket.connect(at).and_then(|()| socket.local_addr()));
-    at.ip().is_loopback() || sender.is_ok_and(|sender| sender.ip() == at.ip())
 }
 
 /// Returns this node's REST URLs, then the same port on its Raft partners' hosts. If this node has

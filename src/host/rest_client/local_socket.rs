@@ -11,7 +11,7 @@ use ureq::unversioned::transport::{ConnectionDetails, Connector, Either, Transpo
 use super::stream::Connected;
 
 /// A connector that uses the Unix socket instead of these addresses.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Local {
     /// The daemon's socket, or `None` if no configuration names its directory.
     pub socket: Option<PathBuf>,

@@ -25,11 +25,15 @@ impl Pins {
         Pins { given, ..Pins::default() }
     }
 
-    /// Records the fingerprints in `members`, a part of the `/cluster` response. A response that
+    /// Records the fingerprints in `surus`, a part of the `/cluster` response. A response that
     /// could have been modified in transit never replaces a known fingerprint.
-    pub fn record(&self, members: &Value, is_authentic: bool) {
+    pub fn record(&self, surus: &Value, is_authentic: bool) {
+        let members = &surus["members"];
+        let responder = &members[surus["node"].as_str().unwrap_or_default()];
         let mut known = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
         for member in members.as_object().into_iter().flat_map(|members| members.values()) {
+            // If members share an address, such as a loopback address, it leads to the responder.
+            let member = if member["api_url"] == responder["api_url"] { responder } else { member };
             let url = member["api_url"].as_str().map(base);
             let address = url.as_deref().and_then(|url| url.strip_prefix("http://"));
             let Some((address, pin)) = address.zip(member["certificate"].as_str()) else {

@@ -22,7 +22,7 @@ fn error_page_is_reduced_to_its_message() {
 fn https_for_first_member_applies_to_all() {
     let requested = |first: &str| {
         let client = Client::new(None, vec![first.to_owned(), "http://b:1".to_owned()]);
-        client.route("GET", "http://c:1", "/liveness").0
+        client.route("GET", "http://c:1", "/liveness").url
     };
     assert_eq!(requested("https://a:1"), "https://c:1");
     assert_eq!(requested("http://a:1"), "http://c:1");
@@ -39,8 +39,9 @@ fn password_leaves_host_only_over_tls() {
     // No host has this address (RFC 5737).
     let (remote, local) = ("http://198.51.100.7:1", "http://127.0.0.1:1");
     let route = |method: &str, base: &str, path: &str| {
-        let (requested, with_login) = client.route(method, base, path);
-        (requested.starts_with("https://"), with_login)
+        let route = client.route(method, base, path);
+        assert!(!route.is_unverified);
+        (route.url.starts_with("https://"), route.with_login)
     };
     for (method, path, wants_login) in [
         ("GET", "/cluster", false),
@@ -156,4 +157,43 @@ fn remaining_members_are_queried_together() {
             .expect("sent");
     });
     assert_eq!(client.cluster(), Ok(json!({"scope": "second"})));
+}
+
+/// `members move` contacts members whose certificates the first member does not know.
+/// Spec: SEC-22.
+#[test]
+fn change_without_password_uses_tls_for_a_member_without_fingerprint() {
+    let client = Client::new(None, Vec::new());
+    let route = |method: &str, base: &str| {
+        let route = client.route(method, base, "/config");
+        (route.url.starts_with("https://"), route.is_unverified)
+    };
+    assert_eq!(route("PATCH", "http://198.51.100.7:1"), (true, true));
+    assert_eq!(route("PATCH", "https://198.51.100.7:1"), (true, false));
+    assert_eq!(route("PATCH", "http://127.0.0.1:1"), (false, false));
+    assert_eq!(route("GET", "http://198.51.100.7:1"), (false, false));
+}
+
+#[test]
+fn shared_address_gets_the_fingerprint_of_the_responder() {
+    let member = |pin| json!({"api_url": "http://127.0.0.1:1/patroni", "certificate": pin});
+    let members = json!({"n1": member("11"), "n2": member("22"), "n3": member("33")});
+    let pins = Pins::default();
+    pins.record(&json!({"node": "n2", "members": members}), true);
+    assert_eq!(pins.of("127.0.0.1:1").as_deref(), Some("22"));
+}
+
+/// A daemon of Surus 0.10.0 ignores the header that names the member.
+#[test]
+fn old_daemon_gets_no_request_for_another_member() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("the listener is bound"));
+    let surus = json!({"quorum": true, "members": {"n1": {"version": "0.10.0"}}});
+    let body = json!({"patroni": {"name": "n1"}, "surus": surus}).to_string();
+    thread::spawn(move || listener.incoming().flatten().for_each(|it| respond(it, &body)));
+    let client = Client::new(None, vec![url.clone()]);
+    client.cluster().expect("the member responds");
+    let ask = |name| client.get(Endpoint::of_member(name, &url), "/members");
+    assert!(ask("n1").is_ok());
+    assert!(ask("n2").is_err_and(|why| why.says("does not belong to n2: the member n1 responds")));
 }

@@ -16,6 +16,8 @@ use ureq::unversioned::transport::{
 };
 
 use super::pinning::Pins;
+use crate::peer::OwnKeys;
+use crate::peer::rest_proof::{self, Binding};
 use crate::tls::key_pair::Files;
 use crate::tls::libpq::{self, SslMode};
 use crate::tls::limits;
@@ -35,6 +37,8 @@ pub struct Encrypting {
     pub own: Option<PathBuf>,
     /// Fingerprints of the members' self-signed certificates.
     pub pins: Arc<Pins>,
+    /// The node keys that the request proves, if any.
+    pub keys: Option<OwnKeys>,
 }
 
 impl Encrypting {
@@ -144,13 +148,17 @@ impl<In: Transport> Connector<In> for Encrypting {
         let (input, output) =
             (details.config.input_buffer_size(), details.config.output_buffer_size());
         let buffers = LazyBuffers::new(input, output);
-        Ok(Some(Either::B(Encrypted { buffers, stream: StreamOwned { conn, sock } })))
+        let proof = self.keys.as_ref().map(|keys| Binding::of(&conn).prove(keys));
+        Ok(Some(Either::B(Encrypted { buffers, stream: StreamOwned { conn, sock }, proof })))
     }
 }
 
 pub struct Encrypted {
     buffers: LazyBuffers,
     stream: StreamOwned<ClientConnection, TransportAdapter>,
+    /// The proof of the node keys, until it is sent. It depends on the handshake, before which ureq
+    /// fixes the headers, so it is inserted after the request line. A connection has one request.
+    proof: Option<String>,
 }
 
 impl fmt::Debug for Encrypted {
@@ -166,7 +174,15 @@ impl Transport for Encrypted {
 
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
         self.stream.get_mut().set_timeout(timeout);
-        self.stream.write_all(&self.buffers.output()[..amount])?;
+        let output = &self.buffers.output()[..amount];
+        let line_end = output.iter().position(|byte| *byte == b'\n');
+        match line_end.and_then(|at| Some((output.split_at(at + 1), self.proof.take()?))) {
+            Some(((line, rest), proof)) => {
+                let header = format!("{}: {proof}\r\n", rest_proof::HEADER);
+                self.stream.write_all(&[line, header.as_bytes(), rest].concat())?;
+            }
+            None => self.stream.write_all(output)?,
+        }
         Ok(())
     }
 

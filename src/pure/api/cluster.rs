@@ -219,6 +219,7 @@ fn extension(snapshot: &Snapshot) -> Extension {
     };
     Extension {
         node: snapshot.config.name.clone(),
+        cluster_id: raft.cluster_id.clone(),
         initialize: cluster.initialize_key(),
         quorum: Some(snapshot.fresh()),
         quorum_age_s: (raft.quorum_at > 0)

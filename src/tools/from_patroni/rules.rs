@@ -9,7 +9,7 @@ use surus_pure::adoption::{CACHE, differing};
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::config::dynamic::default_ttl::{DEFAULT_TTL_S, first_settings};
 use surus_pure::config::value::scalar::{parse_int, python_truth};
-use surus_pure::config::{Config, SynchronousMode, yaml_value};
+use surus_pure::config::{Config, RestApi, SynchronousMode, yaml_value};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::Problem;
@@ -87,6 +87,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.extend(timeline_check(&patroni.config));
     findings.extend(undeclared_slots(&patroni.config));
     findings.extend(replication_mode(&patroni.config));
+    findings.extend(rest_access(&config.restapi));
     findings.push(Note(String::from(
         "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
     )));
@@ -296,6 +297,24 @@ fn replication_mode(live: &Value) -> Vec<Finding> {
         Note(format!("{key} is not set, so it changes from Patroni's default of {change}"))
     };
     applying.map(note).collect()
+}
+
+/// Announces which of Patroni's REST clients can no longer make changes.
+fn rest_access(restapi: &RestApi) -> Vec<Finding> {
+    let changes = [
+        (
+            restapi.admits_by_default(),
+            "restapi.authentication is not set, so only root and the daemon's OS user on a \
+             member's host may make changes or read secrets; other scripts need a login or \
+             restapi.allowlist",
+        ),
+        (
+            restapi.tls.is_none() && !restapi.plain_changes,
+            "restapi.plain is `reads`, so other hosts must use https for changes and passwords; \
+             set it to `all` to accept them over plain HTTP, as Patroni does",
+        ),
+    ];
+    changes.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| Note(text.into())).collect()
 }
 
 fn steps(patroni: &Patroni) -> Vec<Finding> {

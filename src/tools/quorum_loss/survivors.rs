@@ -1,7 +1,7 @@
 //! Queries the other surviving daemons, so that the most up-to-date Raft log is recovered (CON-15).
 use std::collections::BTreeSet;
 
-use crate::ctl::client::{Client, base, concurrently, is_listening, listing, parse};
+use crate::ctl::client::{Client, Endpoint, concurrently, is_listening, listing, parse};
 use surus_pure::api::bodies::status::{Status, Xlog};
 use surus_pure::config::Config;
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -57,12 +57,12 @@ fn unnamed_survivor(client: &Client, endpoint: String) -> Survivor {
 
 /// Queries one member. Returns `None` if its address does not accept connections.
 fn survivor(client: &Client, name: &str, api_url: &str) -> Option<Survivor> {
-    let endpoint = base(api_url);
-    is_listening(&endpoint)
+    let endpoint = Endpoint::of_member(name, api_url);
+    is_listening(&endpoint.url)
         .then(|| Survivor { name: name.to_owned(), positions: positions(client, &endpoint, name) })
 }
 
-fn positions(client: &Client, endpoint: &str, name: &str) -> Result<Positions, Problem> {
+fn positions(client: &Client, endpoint: &Endpoint, name: &str) -> Result<Positions, Problem> {
     let body = client.get(endpoint, "/members").and_then(parse)?;
     let rows = body["members"].as_array().into_iter().flatten();
     // The Raft log may also contain a former member with the same name.

@@ -120,13 +120,14 @@ impl Network {
     }
 
     /// Plans a cluster with one node in each namespace, without starting anything. The nodes accept
-    /// REST requests from the test process, whose address belongs to no member.
+    /// plain REST requests from the test process, whose address belongs to no member.
     pub fn plan(&self, spec: Spec) -> Option<Cluster> {
         let hosts = (0..self.nodes).map(|k| self.host(k)).collect();
         let cluster = Cluster::plan_at(spec, hosts, |k| {
             ["ip", "netns", "exec", &self.namespace(k)].map(String::from).to_vec()
         })?;
-        let allowed = json!({"restapi": {"allowlist": [format!("{}.0/24", self.net)]}});
+        let allowed =
+            json!({"restapi": {"allowlist": [format!("{}.0/24", self.net)], "plain": "all"}});
         cluster.numbers().into_iter().for_each(|k| cluster.edit(k, &allowed));
         Some(cluster)
     }

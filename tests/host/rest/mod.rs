@@ -1,5 +1,6 @@
 //! Tests the Patroni-compatible interfaces against manually constructed views.
 mod actions;
+mod admission;
 mod anonymous;
 mod audit;
 mod bodies;

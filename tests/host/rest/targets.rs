@@ -72,6 +72,19 @@ fn advertised_address_of_another_cluster_is_not_used() {
     }
 }
 
+/// A standby cluster can have the scope and the system identifier of its source.
+#[test]
+fn advertised_address_of_another_site_is_not_used() {
+    let mut node = leader();
+    node.view.raft.cluster_id = "near".into();
+    let local = Live::start(node);
+    let members = json!({"pg0": {"api_url": format!("http://127.0.0.1:{}/patroni", local.port)}});
+    let surus = json!({"node": "pg0", "cluster_id": "far", "quorum": true, "members": members});
+    let remote = serve(json!({"scope": "batman", "members": [], "surus": surus}));
+    let output = ctl(&local, &[], &["-d", &remote, "show-config"]);
+    assert!(String::from_utf8_lossy(&output.stdout).contains("cluster_id: far"), "{output:?}");
+}
+
 #[test]
 fn remove_with_a_remote_target_does_not_touch_local_state() {
     let local = Live::start(leader());

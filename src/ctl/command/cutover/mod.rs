@@ -10,7 +10,7 @@ use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::api::bodies::cutover::Plan;
 
 use crate::ctl::args::{Consent, Restore, UpgradePostgresql};
-use crate::ctl::client::{ACTION_WAIT, Client, Response, base, concurrently, decode, parse};
+use crate::ctl::client::{ACTION_WAIT, Client, Endpoint, Response, concurrently, decode, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, prompt, select, steps};
 
@@ -95,8 +95,9 @@ fn run(
     // Only the member that restores the backup knows whether it has the method.
     let member =
         cluster.surus.members.get(&plan.member).filter(|_| ["restore", "verify"].contains(&action));
-    let post = |body: &Value| match member {
-        Some(it) => steps::post(client, &base(&it.api_url), "/cutover", body),
+    let member = member.map(|it| Endpoint::of_member(&plan.member, &it.api_url));
+    let post = |body: &Value| match &member {
+        Some(it) => steps::post(client, it, "/cutover", body),
         None => client.change("POST", "/cutover", Some(body)),
     };
     if member.is_some() {
@@ -131,7 +132,8 @@ fn run(
 fn first_plan(client: &Client, cluster: &Cluster, action: &str, dry_run: &Value) -> Outcome<Plan> {
     let primary = cluster.members.iter().find(|it| it.is_primary() && it.state == "running");
     let response = primary.filter(|_| ["switch", "undo"].contains(&action)).and_then(|it| {
-        client.call("POST", &base(&it.api_url), "/cutover", Some(dry_run), ACTION_WAIT).ok()
+        let to = Endpoint::of_member(&it.name, &it.api_url);
+        client.call("POST", to, "/cutover", Some(dry_run), ACTION_WAIT).ok()
     });
     accepted(match response {
         Some(response) => response,
@@ -150,7 +152,8 @@ fn accepted(response: Response) -> Outcome<Plan> {
 fn check_upgrade(client: &Client, cluster: &Cluster, to: &Value, plan: &mut Plan) -> Outcome {
     line("Checking every member with a scratch server of the new version");
     let members: Vec<_> = cluster.surus.members.iter().filter(|(_, it)| !it.witness).collect();
-    let urls: Vec<String> = members.iter().map(|(_, member)| base(&member.api_url)).collect();
+    let urls: Vec<_> =
+        members.iter().map(|(name, it)| Endpoint::of_member(name, &it.api_url)).collect();
     let body = json!({"to": to});
     let results = steps::watching(client, 6 * ACTION_WAIT, move |client| {
         concurrently(&urls, |url| {

@@ -24,7 +24,7 @@ impl HealthChecks {
     pub fn of(member: &Member, answer: &Value) -> Option<HealthChecks> {
         let rows = answer["balancers"].as_array()?;
         // A client on the member's own host may connect through the member's advertised address.
-        let own = member.base.rsplit('/').next().and_then(|at| at.parse::<SocketAddr>().ok());
+        let own = member.base.url.rsplit('/').next().and_then(|at| at.parse::<SocketAddr>().ok());
         let balancer = |row: &Value| {
             let address = row["address"].as_str()?.parse::<IpAddr>().ok()?;
             let is_own = own.is_some_and(|own| own.ip() == address);
@@ -116,7 +116,7 @@ mod tests {
         let row =
             |(address, every_ms): &(&str, u64)| json!({"address": address, "every_ms": every_ms});
         let rows: Vec<Value> = seen.iter().map(row).collect();
-        let base = format!("http://10.0.0.{at}:8008");
+        let base = (&format!("http://10.0.0.{at}:8008")).into();
         let member = Member { name: format!("n{at}"), base, row: Default::default() };
         HealthChecks::of(&member, &json!({ "balancers": rows }))
             .expect("the member can become the leader")
@@ -145,7 +145,7 @@ mod tests {
 
     #[test]
     fn nofailover_and_non_reporting_members_are_skipped() {
-        let member = |row| Member { name: "n1".into(), base: String::new(), row };
+        let member = |row| Member { name: "n1".into(), base: Default::default(), row };
         let reported = json!({"balancers": []});
         assert!(
             HealthChecks::of(&member(typed(&json!({}))), &json!({"balancers": null})).is_none()

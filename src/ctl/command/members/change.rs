@@ -6,7 +6,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use crate::ctl::args::{RemoveMember, ReplaceMember};
-use crate::ctl::client::{ACTION_WAIT, Client, base, listing, parse};
+use crate::ctl::client::{ACTION_WAIT, Client, Endpoint, listing, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::steps::StepWatch;
 use crate::ctl::{Outcome, Stop, prompt};
@@ -168,7 +168,13 @@ pub fn move_arbiter(client: &Client, to: &str) -> Outcome {
     let url = cluster.surus.members.get(now).map(|member| &member.api_url);
     let url = url.ok_or_else(|| format!("the REST address of {now} is not known"))?;
     let request = json!({"member": to});
-    let answer = client.call("POST", &base(url), "/arbiter", Some(&request), ACTION_WAIT)?;
+    let answer = client.call(
+        "POST",
+        Endpoint::of_member(now, url),
+        "/arbiter",
+        Some(&request),
+        ACTION_WAIT,
+    )?;
     if answer.code != 200 {
         return Err(answer.body.trim().into());
     }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::ctl::client::{Client, base, listing, parse};
+use crate::ctl::client::{Client, Endpoint, listing, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, Stop};
 
@@ -21,7 +21,7 @@ pub fn check(client: &Client) -> Outcome {
     for _ in 0..POLLS_MAX {
         let (mut states, mut unreachable) = (BTreeMap::new(), Vec::new());
         for (name, member) in &members {
-            match state(client, &member.api_url) {
+            match state(client, Endpoint::of_member(name, &member.api_url)) {
                 Some(state) => drop(states.insert(name.clone(), state)),
                 None => unreachable.push(name.as_str()),
             }
@@ -40,8 +40,8 @@ pub fn check(client: &Client) -> Outcome {
         .into())
 }
 
-fn state(client: &Client, api_url: &str) -> Option<State> {
-    let answer = client.get(&base(api_url), "/members").and_then(parse).ok()?;
+fn state(client: &Client, member: Endpoint) -> Option<State> {
+    let answer = client.get(member, "/members").and_then(parse).ok()?;
     let state = &answer["state"];
     Some((state["entry"].as_u64()?, state["digest"].as_str()?.to_owned()))
 }

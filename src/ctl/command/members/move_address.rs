@@ -7,7 +7,7 @@ use serde_json::json;
 use super::change::path_of;
 use crate::ctl::Outcome;
 use crate::ctl::args::MoveMember;
-use crate::ctl::client::{Client, Response, base, listing};
+use crate::ctl::client::{Client, Endpoint, Response, listing};
 use crate::ctl::render::table::line;
 use surus_pure::problem::Problem;
 
@@ -47,7 +47,7 @@ fn notify_members(
     let others = members.into_iter().filter(|(name, _)| *name != args.name);
     let calls = others.map(|(name, member)| {
         let (client, path) = (client.clone(), path_of(&args.name));
-        let endpoint = base(&member.api_url);
+        let endpoint = Endpoint::of_member(&name, &member.api_url);
         let wanted = json!({"address": args.address});
         let call = move || client.call("PATCH", &endpoint, &path, Some(&wanted), wait);
         (name, thread::spawn(call))

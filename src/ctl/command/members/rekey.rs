@@ -1,7 +1,7 @@
 //! `members rekey`: makes members generate new keys, one member at a time.
 use crate::ctl::Outcome;
 use crate::ctl::args::RekeyMembers;
-use crate::ctl::client::{ACTION_WAIT, Client, base, listing};
+use crate::ctl::client::{ACTION_WAIT, Client, Endpoint, listing};
 use crate::ctl::render::table::line;
 
 pub fn rekey(client: &Client, args: &RekeyMembers) -> Outcome {
@@ -16,7 +16,8 @@ pub fn rekey(client: &Client, args: &RekeyMembers) -> Outcome {
 }
 
 fn rekey_one(client: &Client, name: &str, url: &str) -> Outcome {
-    let answer = client.call("POST", &base(url), "/rekey", None, ACTION_WAIT)?;
+    let answer =
+        client.call("POST", Endpoint::of_member(name, url), "/rekey", None, ACTION_WAIT)?;
     match answer.code {
         200 | 202 => line(answer.body.trim()),
         _ => return Err(format!("{name}: {}", answer.body.trim()).into()),

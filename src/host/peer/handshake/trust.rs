@@ -1,8 +1,12 @@
 //! Decides whether to trust a peer from its `Hello`, its keys, and its password or token.
+use tokio_util::either::Either;
+
 use super::{Failure, HelloFrame, Side};
-use crate::os::clock;
+use crate::os::{clock, socket_owner};
 use crate::peer::hello::{self, End, Hello, NONCE_BYTES, clip};
 use crate::peer::identity::{Own, PeerCredentials, Session, is_signed};
+use crate::peer::tls::Stream;
+use surus_pure::api::auth::admission::is_privileged;
 use surus_pure::cluster::membership::known_keys::KnownKeys;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::JoinToken;
@@ -44,7 +48,7 @@ impl Side<'_> {
         let named = |token: &JoinToken| keys.iter().any(|key| token.lists_key(&key.0));
         let has_none = self.demand.keys.is_none() && !has_password;
         self.both_have_password(has_password)
-            || self.demand.is_open && has_none
+            || self.demand.is_open && self.stranger.is_none() && has_none
             || self.token().is_some_and(named)
     }
 
@@ -52,6 +56,24 @@ impl Side<'_> {
     fn both_have_password(&self, has_password: bool) -> bool {
         self.demand.keys.is_some() && has_password
     }
+}
+
+/// Checks that root or the daemon's OS user owns the other end of a connection within this host.
+pub(super) fn check_owner(stream: &Stream) -> Result<(), Problem> {
+    let socket = match stream {
+        Either::Left(plain) => plain,
+        Either::Right(encrypted) => encrypted.get_ref().0,
+    };
+    let own = rustix::process::geteuid().as_raw();
+    let found = match socket_owner::of_peer(socket) {
+        Ok(uid) if is_privileged(uid, own) => return Ok(()),
+        Ok(uid) => format!("the peer has UID {uid}"),
+        Err(error) => format!("the kernel did not report the peer's OS user ({error})"),
+    };
+    Err(problem!(
+        "without raft.password, only root and the daemon's OS user (UID {own}) are admitted, but \
+         {found}; set the same raft.password on every node"
+    ))
 }
 
 pub(super) fn shown(

@@ -1,6 +1,6 @@
 //! Access control for changes: first the allowlist, then authentication by certificate or password.
-//! Reads are unrestricted. If none of these is configured, changes are accepted only from this host
-//! and members, because a configuration change can make every node run an arbitrary command.
+//! Reads are unrestricted. If none of these is configured, [`admission`] decides by the client's OS
+//! user or node key.
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -12,16 +12,16 @@ use tokio::time::timeout;
 use super::csrf;
 use super::lockout::{self, Guesses};
 use super::member_hosts::member_hosts;
+use crate::os::socket_owner::is_local_address;
+use crate::peer::rest_proof;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::server::unix_socket::{self, Local};
-use crate::rest::{Certified, Encrypted, current};
+use crate::rest::{Certified, Encrypted, Owner, current};
+use surus_pure::api::auth::admission::{self, Admission, Origin, Sender};
 use surus_pure::api::auth::basic::{self, Refusal};
 use surus_pure::config::value::cidr::Network;
 use surus_pure::config::{RestApi, RestRole, VerifyClient};
-
-const REMOTE_CHANGE_REFUSED: &str = "without restapi.authentication, changes are accepted only from this host and from members, \
-     and not through a proxy; set restapi.authentication or restapi.allowlist";
 
 /// Headers that a proxy adds to a forwarded request.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
@@ -36,7 +36,8 @@ const LOOKUP_TIMED_OUT: &str = "timed out resolving the names of the allowed hos
 
 /// The client that requests a change.
 pub struct Caller {
-    /// The user name, or the subject of the client certificate. `anybody` if neither is required.
+    /// The user name, the OS user, the member or the subject of the client certificate. `anybody`
+    /// if the client is known only by its address.
     pub name: String,
     /// The client's role, which determines its privileges.
     pub role: RestRole,
@@ -72,9 +73,13 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Caller, Rep
     let config = current(handle);
     let restapi = &config.restapi;
     let client = request.peer_addr().map(|address| address.ip());
+    if restapi.admits_by_default() {
+        csrf::check_name(request, handle)?;
+        let caller = admit_by_default(request, handle).await?;
+        return check_plain(request, restapi).map(|()| caller);
+    }
     check_plain(request, restapi)?;
-    let has_allowlist = !restapi.allowlist.is_empty() || restapi.allowlist_include_members;
-    if has_allowlist {
+    if restapi.has_allowlist() {
         let mut hosts = restapi.allowlist.clone();
         if restapi.allowlist_include_members {
             hosts.extend(member_hosts(handle));
@@ -83,7 +88,7 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Caller, Rep
             return Err(Reply::text(403, "Access is denied"));
         }
     }
-    let verify_client = restapi.tls.as_ref().map(|tls| tls.verify_client).unwrap_or_default();
+    let verify_client = restapi.verify_client();
     if verify_client != VerifyClient::None && request.conn_data::<Certified>().is_none() {
         return Err(Reply::text(403, "client certificate required"));
     }
@@ -93,12 +98,36 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Caller, Rep
     if verify_client == VerifyClient::None {
         csrf::check_name(request, handle)?;
     }
-    let known = verify_client != VerifyClient::None || has_allowlist;
-    let direct_client = client.filter(|_| !is_forwarded(request));
-    if known || is_local_or_member(direct_client, &member_hosts(handle)).await {
-        return Ok(Caller::without_login(request));
+    Ok(Caller::without_login(request))
+}
+
+/// Identifies an administrator if no login, allowlist or client certificate is configured.
+async fn admit_by_default(request: &HttpRequest, handle: &Handle) -> Result<Caller, Reply> {
+    let proof = request.conn_data::<Encrypted>().zip(request.headers().get(rest_proof::HEADER));
+    let keys = proof.map(|(Encrypted(binding), header)| binding.proved(header.as_bytes()));
+    let keys = keys.unwrap_or_default();
+    let is_forwarded = is_forwarded(request);
+    let sender = Sender { origin: origin(request), is_forwarded, keys: &keys };
+    let view = handle.view.borrow().clone();
+    let name = match admission::decide(&view.cluster, rustix::process::geteuid().as_raw(), sender) {
+        Admission::User(uid) => format!("uid {uid}"),
+        Admission::Member(name) => format!("member {name}"),
+        Admission::IfMemberHost(refusal) => {
+            let client = request.peer_addr().map(|address| address.ip());
+            let is_member = allowed(client, &member_hosts(handle)).await;
+            return is_member.then(|| Caller::without_login(request)).ok_or_else(|| refusal.into());
+        }
+        Admission::Refused(refusal) => return Err(refusal.into()),
+    };
+    Ok(Caller { name, role: RestRole::Admin })
+}
+
+fn origin(request: &HttpRequest) -> Origin {
+    let owner = request.conn_data::<Owner>().map(|Owner(uid)| *uid);
+    match owner.is_some() || request.peer_addr().is_none_or(|at| is_local_address(&at)) {
+        true => Origin::ThisHost(owner),
+        false => Origin::OtherHost,
     }
-    Err(Reply::text(403, REMOTE_CHANGE_REFUSED))
 }
 
 /// Returns true if a proxy forwarded the request, so the source address is not the client's.
@@ -109,15 +138,11 @@ fn is_forwarded(request: &HttpRequest) -> bool {
 /// Refuses an unencrypted request from a remote host if `restapi.plain` requires that, because it
 /// could be read or modified in transit.
 fn check_plain(request: &HttpRequest, restapi: &RestApi) -> Result<(), Reply> {
-    let is_loopback = request.peer_addr().is_some_and(|at| at.ip().to_canonical().is_loopback());
-    if restapi.plain_changes || request.conn_data::<Encrypted>().is_some() || is_loopback {
+    let is_encrypted = request.conn_data::<Encrypted>().is_some();
+    if restapi.plain_changes || is_encrypted || origin(request) != Origin::OtherHost {
         return Ok(());
     }
     Err(Reply::text(426, PLAIN_HTTP_READ_ONLY))
-}
-
-async fn is_local_or_member(client: Option<IpAddr>, members: &[String]) -> bool {
-    client.is_some_and(|ip| ip.to_canonical().is_loopback()) || allowed(client, members).await
 }
 
 /// Returns the client's address for audit records.

@@ -8,7 +8,7 @@ use crate::os::procfs::blocking;
 use crate::rest::handle::Handle;
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
-use crate::rest_client::{Client, base};
+use crate::rest_client::{Client, Endpoint};
 use surus_pure::api::snapshot::Snapshot;
 use surus_pure::config::Config;
 use surus_pure::postgres::guc::entries::{Effect, effect_of};
@@ -18,7 +18,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// A member that has PostgreSQL.
 struct Checker {
     name: String,
-    url: String,
+    endpoint: Endpoint,
     /// The fingerprint of its self-signed REST certificate, if it has one.
     pin: Option<String>,
 }
@@ -36,8 +36,8 @@ pub async fn delegate(handle: &Handle, change: &Value) -> Result<(), Reply> {
     for checker in snapshot(handle, checkers) {
         let (name, config, change) = (checker.name.clone(), Config::clone(&config), change.clone());
         let request = blocking(move || {
-            let client = Client::pinned(Some(config), vec![checker.url.clone()], checker.pin);
-            client.call("POST", &checker.url, "/check-config", Some(&change), RESPONSE_TIMEOUT)
+            let client = Client::for_member(config, &checker.endpoint, checker.pin);
+            client.call("POST", &checker.endpoint, "/check-config", Some(&change), RESPONSE_TIMEOUT)
         });
         match request.await.and_then(|answer| answer) {
             Ok(answer) if answer.code == 200 => return Ok(()),
@@ -71,10 +71,8 @@ fn checkers(snapshot: &Snapshot) -> Vec<Checker> {
     members.sort_by_key(|(id, _)| std::cmp::Reverse(view.facts.get(*id).map(|it| it.heard_at)));
     let checkers = members.into_iter().map(|(id, member)| {
         let pin = view.facts.get(id).and_then(|peer| peer.facts.certificate.clone());
-        let url = base(&member.api_url);
-        // A member with a self-signed certificate also accepts TLS on its plain HTTP port.
-        let url = if pin.is_some() { url.replacen("http://", "https://", 1) } else { url };
-        Checker { name: member.name.clone(), url, pin }
+        let endpoint = Endpoint::of_member(&member.name, &member.api_url);
+        Checker { name: member.name.clone(), endpoint, pin }
     });
     checkers.collect()
 }

@@ -12,7 +12,7 @@ use crate::os::procfs::blocking;
 use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
-use crate::rest_client::{Client, base};
+use crate::rest_client::{Client, Endpoint};
 use surus_pure::api::Answer;
 use surus_pure::api::admin::reinit;
 use surus_pure::api::admin::switchover::preflight::{members_to_check, required_candidate};
@@ -150,18 +150,17 @@ async fn report_of(handle: &Handle, name: &str) -> Report {
 }
 
 async fn request_report(handle: &Handle, name: &str) -> Option<Report> {
-    let (url, pin) = snapshot(handle, |snapshot| {
+    let (endpoint, pin) = snapshot(handle, |snapshot| {
         let (id, member) = snapshot.view.cluster.member_named(name)?;
         let facts = &snapshot.heard(id)?.facts;
         let is_inspected = facts.data != DataDirectory::Unknown;
-        is_inspected.then(|| (base(&member.api_url), facts.certificate.clone()))
+        is_inspected
+            .then(|| (Endpoint::of_member(name, &member.api_url), facts.certificate.clone()))
     })?;
-    // A member with a self-signed certificate also accepts TLS on its plain HTTP port.
-    let url = if pin.is_some() { url.replacen("http://", "https://", 1) } else { url };
     let config = Config::clone(&current(handle));
     let request = move || {
-        let client = Client::pinned(Some(config), vec![url.clone()], pin);
-        client.call("GET", &url, "/why/promotion", None, MEMBER_WAIT)
+        let client = Client::for_member(config, &endpoint, pin);
+        client.call("GET", &endpoint, "/why/promotion", None, MEMBER_WAIT)
     };
     match blocking(request).await.and_then(|response| response) {
         Ok(response) => serde_json::from_str(&response.body).ok(),

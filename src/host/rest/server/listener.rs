@@ -23,7 +23,8 @@ use super::idle_timeout::{IDLE_TIMEOUT, with_idle_timeout};
 use super::tls::{self, Stream, Tls};
 use super::unix_socket;
 use crate::daemon::panics::{catch, contain};
-use crate::os::rlimit;
+use crate::os::{rlimit, socket_owner};
+use crate::peer::rest_proof::Binding;
 use crate::rest::auth::access;
 use crate::rest::auth::audit_file::AuditFile;
 use crate::rest::auth::lockout::Guesses;
@@ -37,7 +38,11 @@ use crate::tls::libpq::fingerprint;
 /// Timeout for a client to close its side of a finished connection.
 const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub struct Encrypted;
+/// Marks a TLS connection with its channel binding.
+pub(crate) struct Encrypted(pub(crate) Binding);
+
+/// Marks a TCP connection from this host with the UID that owns the client's socket.
+pub(crate) struct Owner(pub(crate) u32);
 
 /// Marks a connection whose client presented a valid certificate.
 pub struct Certified {
@@ -135,8 +140,15 @@ where
 }
 
 fn mark_connection(stream: &DefaultHost<Stream>, extensions: &mut Extensions) {
+    let socket = match stream.get_ref() {
+        Either::Left(plain) => plain,
+        Either::Right(encrypted) => encrypted.get_ref().0,
+    };
+    if let Ok(uid) = socket_owner::of_peer(socket) {
+        extensions.insert(Owner(uid));
+    }
     let Either::Right(stream) = stream.get_ref() else { return };
-    extensions.insert(Encrypted);
+    extensions.insert(Encrypted(Binding::of(stream.get_ref().1)));
     if let Some([own, ..]) = stream.get_ref().1.peer_certificates() {
         extensions.insert(Certified { subject: tls::subject(own), fingerprint: fingerprint(own) });
     }
@@ -268,7 +280,11 @@ mod tests {
         let slot = tempfile::tempdir().expect("a directory");
         let door = listener_state(slot.path());
         let tls = Tls::of(&current(&door.handle)).expect("the node has a certificate");
-        let http = HttpService::build().on_connect_ext(mark_connection).finish(door.app());
+        let as_remote = |stream: &DefaultHost<Stream>, extensions: &mut Extensions| {
+            mark_connection(stream, extensions);
+            extensions.remove::<Owner>();
+        };
+        let http = HttpService::build().on_connect_ext(as_remote).finish(door.app());
         let http = http.new_service(()).await.expect("the service starts");
         let ours = client(&[], SslMode::Prefer, None).expect("any server is trusted");
         let ours = TlsConnector::from(Arc::new(ours));

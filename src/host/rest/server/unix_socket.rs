@@ -11,6 +11,7 @@ use rustix::net::{
     AddressFamily, SocketAddrUnix, SocketFlags, SocketType, bind, listen, socket_with,
 };
 
+use surus_pure::api::auth::admission::is_privileged;
 use surus_pure::config::Config;
 
 /// Name of the socket in `raft.data_dir`.
@@ -58,10 +59,6 @@ pub fn identify(stream: &UnixStream, extensions: &mut Extensions) {
     }
 }
 
-fn is_privileged(uid: u32, own: u32) -> bool {
-    uid == 0 || uid == own
-}
-
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::{FileTypeExt, PermissionsExt, symlink};
@@ -81,11 +78,5 @@ mod tests {
             assert!(meta.file_type().is_socket(), "in run {run}");
             assert_eq!(meta.permissions().mode() & 0o777, 0o600);
         }
-        assert!(
-            is_privileged(0, 26)
-                && is_privileged(26, 26)
-                && !is_privileged(1000, 26)
-                && !is_privileged(26, 0)
-        );
     }
 }

@@ -12,7 +12,7 @@ use crate::os::clock;
 use crate::rest::handle::Handle;
 use crate::rest::routes::read::host_facts;
 use crate::rest::{current, snapshot};
-use crate::rest_client::{Client, NOT_A_BALANCER, base, parse};
+use crate::rest_client::{Client, Endpoint, NOT_A_BALANCER, parse};
 use surus_pure::config::Config;
 use surus_pure::doctor::{self, HostFacts};
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -32,7 +32,7 @@ pub(super) struct Collector {
 /// Another member's REST API.
 struct Peer {
     name: String,
-    endpoint: String,
+    endpoint: Endpoint,
     /// The fingerprint of its certificate, if that is self-signed.
     pin: Option<String>,
 }
@@ -85,15 +85,9 @@ fn peers(handle: &Handle) -> Vec<Peer> {
             member.name != snapshot.config.name && snapshot.id_of(&member.name) == Some(**id)
         });
         let peers = others.map(|(id, member)| {
-            let endpoint = base(&member.api_url);
+            let endpoint = Endpoint::of_member(&member.name, &member.api_url);
             let pin = view.facts.get(id).and_then(|heard| heard.facts.certificate.clone());
-            // A member also accepts TLS at the address that it publishes as `http`.
-            let scheme = if pin.is_some() { "https://" } else { "http://" };
-            Peer {
-                name: member.name.clone(),
-                endpoint: endpoint.replacen("http://", scheme, 1),
-                pin,
-            }
+            Peer { name: member.name.clone(), endpoint, pin }
         });
         peers.collect()
     })
@@ -105,7 +99,7 @@ impl Peer {
         // The route needs no login, so no password is sent.
         let mut config = config.clone();
         (config.ctl.authentication, config.restapi.authentication) = (None, None);
-        let client = Client::pinned(Some(config), vec![endpoint.clone()], pin);
+        let client = Client::for_member(config, &endpoint, pin);
         let path = format!("/ui/node?{NOT_A_BALANCER}");
         let response = client.call("GET", &endpoint, &path, None, MEMBER_TIMEOUT)?;
         // A daemon without the route treats the request as a health check, which fails.

@@ -120,6 +120,9 @@ pub struct ScheduledSwitchover {
 pub struct Extension {
     /// The name of the responding member.
     pub node: String,
+    /// The ID of the Raft group; empty until the responding member has joined.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cluster_id: String,
     /// The system identifier; empty during the bootstrap, and `None` before it.
     pub initialize: Option<String>,
     pub quorum: Option<bool>,

@@ -12,7 +12,8 @@ const PASSWORD_CHARS_MIN: usize = 16;
 pub enum PeerAccess {
     /// Peers that know `raft.password`.
     Password,
-    /// Local processes. Applies if there is no password and all addresses are loopback addresses.
+    /// Local processes of root and of the daemon's OS user. Applies if there is no password and all
+    /// addresses are loopback addresses.
     Loopback,
     /// Peers that the Raft log admits. Applies if there is no password, and either no partner is
     /// configured, an address is not a loopback address, or this node joins with a token.
@@ -74,11 +75,6 @@ pub(crate) fn check(section: &Section, raft: &Raft) {
             "lets anyone who can reach raft.bind_addr change everything and run commands as \
              PostgreSQL's OS user; set the same raft.password on every node instead",
         ),
-        PeerAccess::Loopback => section.warn(
-            "password",
-            "is missing, so every OS user on this host can change everything; only connections \
-             from this host are accepted",
-        ),
         PeerAccess::Members if !(raft.partner_addrs.is_empty() || raft.has_token()) => section
             .fault(
                 "password",
@@ -86,6 +82,6 @@ pub(crate) fn check(section: &Section, raft: &Raft) {
                  a long random string that is the same on every node, or join with a token \
                  (`surus ctl token new`)",
             ),
-        PeerAccess::Members => {}
+        PeerAccess::Loopback | PeerAccess::Members => {}
     }
 }

@@ -99,7 +99,7 @@ pub(crate) fn server(section: &Section) -> Option<ServerTls> {
     })
 }
 
-/// Parses `plain`. The value `reads` keeps changes and passwords off unencrypted connections.
+/// Parses `plain`. The default, `reads`, keeps changes and passwords off unencrypted connections.
 pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bool {
     let word = section.word("plain", &["all", "reads"]);
     if word.is_some() && server.is_some() {
@@ -108,7 +108,7 @@ pub(crate) fn plain_changes(section: &Section, server: Option<&ServerTls>) -> bo
             "has no effect when restapi.certfile is set, because plain HTTP is then disabled",
         );
     }
-    word.as_deref() != Some("reads")
+    word.as_deref() == Some("all")
 }
 
 /// Parses the TLS keys of `ctl`. As in Patroni, the CA and certificate default to `restapi`'s.

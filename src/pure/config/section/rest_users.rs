@@ -43,6 +43,22 @@ impl RestApi {
     pub fn requires_authentication(&self) -> bool {
         self.authentication.is_some() || !self.users.is_empty()
     }
+
+    /// Returns true if changes must come from a listed address.
+    pub fn has_allowlist(&self) -> bool {
+        !self.allowlist.is_empty() || self.allowlist_include_members
+    }
+
+    /// Returns the requests that require a client certificate.
+    pub fn verify_client(&self) -> VerifyClient {
+        self.tls.as_ref().map(|tls| tls.verify_client).unwrap_or_default()
+    }
+
+    /// Returns true if no login, allowlist or client certificate determines who may make changes.
+    pub fn admits_by_default(&self) -> bool {
+        let has_certificates = self.verify_client() != VerifyClient::None;
+        !(self.requires_authentication() || self.has_allowlist() || has_certificates)
+    }
 }
 
 pub(crate) fn users(section: &Section, tls: Option<&ServerTls>) -> Vec<RestUser> {

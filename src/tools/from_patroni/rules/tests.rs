@@ -71,6 +71,8 @@ fn ready_node_gets_only_notes() {
         "synchronous_mode is not set",
         "synchronous_node_count is not set",
         "synchronous_cross_site is not set",
+        "restapi.authentication is not set",
+        "restapi.plain is `reads`",
         "read the DCS",
         "is not paused",
         "start Surus on pg2 first",
@@ -196,4 +198,13 @@ fn leader_is_required_and_may_be_a_standby() {
 #[test]
 fn unset_ttl_changes_to_shorter_default() {
     adds(&["warning: ttl is not set"], |case| case.live["ttl"] = Value::Null);
+}
+
+#[test]
+fn configured_rest_access_is_not_announced() {
+    let lines = report(|case| {
+        case.config.restapi.allowlist = vec!["10.0.0.0/8".into()];
+        case.config.restapi.plain_changes = true;
+    });
+    assert!(!lines.concat().contains("restapi."), "{lines:#?}");
 }

@@ -1,10 +1,14 @@
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use actix_web::test::TestRequest;
 use tokio::runtime::Builder;
+use tokio::sync::watch;
 
 use super::*;
 use crate::rest::read_authenticated;
+use surus_pure::cluster::state::Member;
+use surus_pure::view::View;
 
 /// Returns a fake node with these lines in its `restapi` section.
 fn handle(rules: &str) -> Handle {
@@ -19,9 +23,9 @@ fn handle(rules: &str) -> Handle {
 /// Spec: SEC-22, SEC-33.
 #[tokio::test]
 async fn plain_reads_refuses_remote_login_over_http() {
-    for (plain, remote_code) in [("all", 401), ("reads", 426)] {
+    for (plain, remote_code) in [("plain: all", 401), ("plain: reads", 426), ("", 426)] {
         let login = "authentication: {username: admin, password: secret}";
-        let handle = handle(&format!("plain: {plain}\n  {login}"));
+        let handle = handle(&format!("{plain}\n  {login}"));
         for (client, wanted) in [("127.0.0.1:5", 401), ("10.0.0.3:5", remote_code)] {
             let from: SocketAddr = client.parse().expect("an address");
             let request = TestRequest::default().peer_addr(from).to_http_request();
@@ -51,7 +55,7 @@ async fn address_is_blocked_after_ten_wrong_passwords() {
 #[tokio::test]
 async fn allowlisted_address_is_exempt_from_network_block() {
     let login = "authentication: {username: admin, password: secret}";
-    let handle = handle(&format!("allowlist: ['fd00::7']\n  {login}"));
+    let handle = handle(&format!("allowlist: ['fd00::7']\n  plain: all\n  {login}"));
     let guesses = Guesses::default();
     for host in 100..200_u16 {
         guesses.record_failure(IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, host]), Instant::now());
@@ -67,7 +71,7 @@ async fn allowlisted_address_is_exempt_from_network_block() {
 #[tokio::test]
 async fn admin_reads_secrets_from_outside_allowlist() {
     let login = "authentication: {username: admin, password: secret}";
-    let handle = handle(&format!("allowlist: [10.0.0.1]\n  {login}"));
+    let handle = handle(&format!("allowlist: [10.0.0.1]\n  plain: all\n  {login}"));
     let from: SocketAddr = "10.0.0.3:5".parse().expect("an address");
     let request = TestRequest::default().peer_addr(from);
     let request = request.insert_header((AUTHORIZATION, "Basic YWRtaW46c2VjcmV0"));
@@ -107,15 +111,18 @@ async fn allowlist_accepts_host_names() {
 }
 
 /// A configuration change can make every node run an arbitrary command.
+/// Spec: SEC-23.
 #[tokio::test]
-async fn remote_change_is_refused_by_default() {
+async fn address_alone_admits_no_change_by_default() {
     let handle = handle("plain: all");
     let refused = async |client: &str| {
         let from: SocketAddr = client.parse().expect("an address");
         let request = TestRequest::default().peer_addr(from).to_http_request();
         check(&request, &handle).await.err().map(|reply| reply.code)
     };
-    assert_eq!((refused("127.0.0.1:5").await, refused("10.0.0.3:5").await), (None, Some(403)));
+    for client in ["127.0.0.1:5", "[::1]:5", "[::ffff:127.0.0.1]:5", "10.0.0.3:5"] {
+        assert_eq!(refused(client).await, Some(403), "{client}");
+    }
 }
 
 /// A request that a proxy on this host forwards may be from any client.
@@ -136,17 +143,24 @@ async fn forwarded_request_is_not_treated_as_local() {
 
 /// Spec: SEC-23.
 #[tokio::test]
-async fn only_localhost_and_members_may_change_by_default() {
-    let members = [String::from("10.0.0.2")];
-    for (client, expected) in [
-        ("127.0.0.1", true),
-        ("::1", true),
-        ("::ffff:127.0.0.1", true),
-        ("10.0.0.2", true),
-        ("10.0.0.3", false),
+async fn other_member_host_is_admitted_only_during_an_upgrade() {
+    for (version, client, expected) in [
+        ("0.10.0", "10.0.0.2:5", true),
+        ("0.10.0", "[::ffff:10.0.0.2]:5", true),
+        ("0.10.0", "10.0.0.3:5", false),
+        ("0.10.0", "127.0.0.1:5", false),
+        ("0.11.0", "10.0.0.2:5", false),
     ] {
-        let client = client.parse().expect("an address");
-        assert_eq!(is_local_or_member(Some(client), &members).await, expected, "{client}");
+        let member = |host: &str| Member {
+            api_url: format!("http://{host}:8008/patroni"),
+            version: version.into(),
+            ..Member::default()
+        };
+        let mut view = View::default();
+        view.cluster.members = [(1, member("127.0.0.1")), (2, member("10.0.0.2"))].into();
+        let handle = Handle { view: watch::channel(Arc::new(view)).1, ..handle("plain: all") };
+        let from: SocketAddr = client.parse().expect("an address");
+        let request = TestRequest::default().peer_addr(from).to_http_request();
+        assert_eq!(check(&request, &handle).await.is_ok(), expected, "{version}, {client}");
     }
-    assert!(!is_local_or_member(None, &members).await);
 }
