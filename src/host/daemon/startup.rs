@@ -111,6 +111,7 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         copying: RefCell::default(),
         tried_methods: RefCell::new(TriedMethods::load(&state_dir)),
         sync_names: RefCell::default(),
+        tls: RefCell::default(),
         machines: RefCell::default(),
         flows: RefCell::default(),
         callbacks: RefCell::new(Callbacks::new(state_dir, run_as)),

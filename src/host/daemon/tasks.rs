@@ -5,6 +5,7 @@ use actix::Addr;
 
 use crate::node::NodeContext;
 use crate::node::archive::{backlog, history_files, last_backup, retained_wal};
+use crate::node::config_files;
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
 use crate::node::ha_loop::{self, guard_report, second_primaries, status_log};
@@ -58,6 +59,7 @@ pub fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     start::<tablespace_probe::TablespaceProbe>(context);
     // These loops wait for events instead of a schedule.
     detach(monitor::watch_postmaster(context.clone(), node.clone().recipient()));
+    detach(config_files::watch_tls(context.clone()));
     detach(guard::watch_guard(context.clone()));
     detach(remote_monitor::watch_remote(context.clone()));
     detach(ha_loop::run_cycles(context.clone(), node));

@@ -10,6 +10,7 @@ mod proposed;
 mod recovery;
 mod refused;
 mod sources;
+mod tls;
 
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
@@ -52,6 +53,7 @@ pub(crate) use recovery::recovery_files;
 pub use recovery::restored;
 pub(super) use refused::omission;
 pub(crate) use sources::{StartLimits, kept_restore_command};
+pub(crate) use tls::{assess as assess_tls, await_tls_of, watch_tls};
 
 /// What a single start needs in addition to the configuration.
 #[derive(Default)]
@@ -151,6 +153,7 @@ async fn files_in_role(
     let verdict = refused::check(context, server, subject).await;
     omit_refused(&mut parameters, &verdict, &[Kind::Parameter]);
     let own_files = operator_files(context, server).await;
+    let tls = Box::pin(tls::prepare(context, server, own_files.as_deref())).await;
     let as_primary = context.settings().in_role(Role::Primary);
     let has_own_names = own_files.as_ref().map(|files| has_own_standby_names(&as_primary, files));
     record_rendered(context, &parameters, rendered.raised, has_own_names);
@@ -173,9 +176,9 @@ async fn files_in_role(
     unlogged::restore_at_promotion(server, (&control, follows), &mut recovery)?;
     let include = base.map_or_else(|| server.conf().base_conf(), |path| path.display().to_string());
     let last = additions.last.iter().fold(mode_comment(&dynamic), |it, s| it + &conf_settings(s));
-    let text = conf_settings(&defaults) + &conf_text(&include, &parameters, &recovery) + &last;
+    let text = conf_settings(&defaults) + &tls + &conf_text(&include, &parameters, &recovery);
     Ok(ConfFiles {
-        postgresql_conf: Some(text),
+        postgresql_conf: Some(text + &last),
         pg_hba: hba_text(server, entries, &verdict),
         pg_ident: ident_text(entries, &verdict),
         hba_where_missing: bootstrap_hba(context, &settings),

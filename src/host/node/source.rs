@@ -46,8 +46,9 @@ pub(crate) async fn replication_login(
 ) -> Result<Remote, Problem> {
     let version = server.version().await?;
     let address = HostPort { host: source.host.clone(), port: source.port };
+    let user = account_at(own, &own.replication, source);
     Ok(Remote {
-        conninfo: user_conninfo(&own.replication, &address, Some(&own.database), version),
+        conninfo: user_conninfo(&user, &address, Some(&own.database), version),
         passfile: passfile(own, source),
         tablespaces: Vec::new(),
     })
@@ -59,6 +60,15 @@ pub fn superuser_at(own: &Postgresql, source: &Source) -> Connection {
     login_at(own, &own.superuser, source)
 }
 
+/// Returns `user` with the options that verify the server of `source`, unless the operator has set
+/// a mode in the daemon's environment.
+pub(crate) fn account_at(own: &Postgresql, user: &PgUser, source: &Source) -> PgUser {
+    match std::env::var_os("PGSSLMODE").filter(|mode| !mode.is_empty()) {
+        Some(_) => user.clone(),
+        None => own.member_certificates.account_at(user, &source.member),
+    }
+}
+
 fn login_at(own: &Postgresql, user: &PgUser, source: &Source) -> Connection {
     let account = Account::for_data_dir(&own.data_dir).ok().flatten();
     let connection = Connection {
@@ -67,7 +77,7 @@ fn login_at(own: &Postgresql, user: &PgUser, source: &Source) -> Connection {
         user: user.username.clone(),
         password: user.password.clone(),
         database: own.database.clone(),
-        options: user.options.clone(),
+        options: account_at(own, user, source).options,
         ..Connection::default()
     };
     with_home_files(account.as_ref(), connection)

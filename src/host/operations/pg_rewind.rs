@@ -259,7 +259,7 @@ async fn checkpoint_source(server: &Server, own: &Postgresql, (source, timeline)
 /// Returns an error if it cannot be run now, because no process can be started or the disk with the
 /// binaries hangs.
 async fn program(server: &Server, own: &Postgresql, source: &Source) -> Result<Program, Problem> {
-    let user = own.rewind.as_ref().unwrap_or(&own.superuser);
+    let user = &source::account_at(own, own.rewind.as_ref().unwrap_or(&own.superuser), source);
     let version = server.version().await?;
     let address = HostPort { host: source.host.clone(), port: source.port };
     let login = user_conninfo(user, &address, Some(&own.database), version);

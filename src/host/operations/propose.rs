@@ -31,6 +31,11 @@ const EARLY_ASK_INTERVAL: Duration = Duration::from_millis(20);
 /// # Errors
 /// Returns the reason for the rejection.
 pub async fn propose(context: &Rc<NodeContext>, command: Command) -> Result<Report, Problem> {
+    if matches!(command, Command::Initialised { .. }) {
+        // The consensus decides on TLS by the reports, which must describe the finished data.
+        Box::pin(crate::node::config_files::assess_tls(context)).await;
+        context.send_report(0);
+    }
     let command = completed(context, command).await;
     for row in missing_rows(&context.view().cluster, &command) {
         until_decided(context, row).await?;

@@ -46,8 +46,11 @@ pub async fn check_method(
     name: &str,
     source: Option<Source>,
 ) -> Result<Report, Problem> {
-    let own = context.postgresql()?;
     *context.copying.borrow_mut() = CopyOutput::default();
+    if let Some(source) = &source {
+        config_files::await_tls_of(context, source).await;
+    }
+    let own = context.postgresql()?;
     let source = match source {
         Some(source) => Some(compatible_server(context, source).await?),
         None => None,

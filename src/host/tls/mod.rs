@@ -6,5 +6,6 @@ pub(crate) mod key_pair;
 pub mod libpq;
 pub(crate) mod limits;
 pub(crate) mod provider;
+pub(crate) mod self_signed;
 #[cfg(test)]
 pub(crate) mod testing;

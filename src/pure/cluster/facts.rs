@@ -20,6 +20,7 @@ pub mod wait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::encryption::TlsFacts;
 use super::failover::last_leader::LastLeader;
 use super::progress::StepReport;
 use super::slots::retention::Space;
@@ -238,6 +239,9 @@ pub struct Facts {
     /// Whether a primary's unlogged tables have rows. Other members do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlogged_rows: Option<UnloggedRows>,
+    /// The member's part in the TLS that Surus enables for PostgreSQL.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tls: Option<Box<TlsFacts>>,
     /// The facts that the consensus adds. Their keys are at the top level of the JSON object.
     #[serde(flatten)]
     pub derived: Derived,

@@ -2,6 +2,7 @@
 pub mod consistency;
 pub mod cutover;
 pub mod divergence;
+pub mod encryption;
 pub mod facts;
 pub mod failover;
 pub mod membership;

@@ -57,6 +57,7 @@ impl ClusterState {
                 0 | 1 => CrossSite::Any,
                 _ => CrossSite::PreferRemote,
             },
+            ssl: self.enables_tls(),
         }
     }
 
@@ -77,6 +78,8 @@ impl ClusterState {
 
     /// Records the defaults. That changes the effective configuration, and so its version.
     pub(super) fn set_defaults(&mut self, index: u64, defaults: SafeDefaults) -> Outcome {
+        // The first decision on TLS is final, whatever a later entry was based on.
+        let defaults = SafeDefaults { ssl: self.enables_tls().or(defaults.ssl), ..defaults };
         if self.safe_defaults.replace(defaults) != Some(defaults) {
             self.config_version = index;
         }

@@ -198,7 +198,8 @@ section! { RAFT, compare_raft(Raft), "raft.";
     tls: Now "tls";
 }
 
-section! { POSTGRESQL, compare_postgresql(Postgresql except settings), "postgresql.";
+section! {
+    POSTGRESQL, compare_postgresql(Postgresql except member_certificates settings), "postgresql.";
     listen_addresses port: RestartPostgresql "listen";
     connect_address: Now "connect_address";
     proxy_address: Now "proxy_address";

@@ -189,6 +189,7 @@ impl Consensus {
         let mut command = with_record(&ctx, &self.evidence.seen, command);
         let own = self.gossip.facts_of(self.own.id);
         ctx.cluster.add_first_defaults(&mut command, ctx.voters_max(), own);
+        ctx.cluster.add_tls_decision(&mut command, |id| self.gossip.facts_of(id));
         if let Some(epoch) = self.holder.relinquish(command.without_record()) {
             self.joining.relinquished(&mut self.out, epoch);
         }

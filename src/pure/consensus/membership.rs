@@ -138,7 +138,8 @@ impl Membership {
             tools.raft.put(ctx, Command::DateEvents { at: ctx.wall.to_owned() });
         }
         let leader = ctx.cluster.lease.as_ref().and_then(|it| tools.gossip.recent(ctx, it.holder));
-        if let Some(defaults) = ctx.cluster.defaults_to_record(ctx.voters_max(), leader) {
+        let tls = ctx.cluster.tls_to_record(|id| tools.gossip.facts_of(id));
+        if let Some(defaults) = ctx.cluster.defaults_to_record(ctx.voters_max(), leader).or(tls) {
             tools.raft.put(ctx, Command::SetDefaults { defaults });
         }
         if tools.raft.is_busy()

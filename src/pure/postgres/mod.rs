@@ -2,6 +2,7 @@
 pub mod checkpoints;
 pub mod connection_security;
 pub mod conninfo;
+pub mod default_tls;
 pub mod delta;
 pub mod format;
 pub mod guc;

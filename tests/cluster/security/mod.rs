@@ -19,5 +19,6 @@ pub(crate) mod foreign_input;
 pub(crate) mod forged;
 pub(crate) mod hostile;
 pub(crate) mod identity;
+pub(crate) mod postgres_tls;
 pub(crate) mod rest_tls;
 pub(crate) mod state_files;

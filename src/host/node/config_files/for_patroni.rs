@@ -17,10 +17,13 @@ pub(crate) async fn leave_conninfo_for_patroni(context: &NodeContext) -> Result<
         return Ok(());
     }
     let (version, writer) = (server.version().await?, server.clone());
+    let certificates = context.member_certificates();
     let rewrite = move || {
         let text = writer.conf_text()?.unwrap_or_default();
         let own = setting_in(&text, "primary_conninfo").unwrap_or_default();
-        let Some(theirs) = as_written_by_patroni(&own, version) else { return Ok(false) };
+        // Patroni ends the TLS that Surus has enabled, so the standby must not require it.
+        let unverified = certificates.removed_from(&own);
+        let Some(theirs) = as_written_by_patroni(&unverified, version) else { return Ok(false) };
         writer.held.record_conf_generation(writer.held.next_conf_generation());
         writer.held.written.lock().clear();
         let text = text.replace(&quoted(&own), &quoted(&theirs));

@@ -1,6 +1,6 @@
 //! Gathers the inputs of [`WalSources::decide`], and renders the result as recovery settings.
 use super::refused::omit_refused;
-use super::{AWAITED_SLOTS, former_archive};
+use super::{AWAITED_SLOTS, former_archive, tls};
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::conf::validate::SettingsCheck;
@@ -56,6 +56,7 @@ pub(super) struct Inputs<'a> {
 impl Inputs<'_> {
     pub(super) fn of_primary(&self, context: &NodeContext) -> RoleSettings {
         record_temporary_settings(context, false, false);
+        context.tls.borrow_mut().upstream = None;
         let mut defaults = self.retry_default(Some(RECONNECT_INTERVAL_MS));
         defaults.extend(awaited_slots(context));
         RoleSettings { defaults, ..RoleSettings::default() }
@@ -69,6 +70,7 @@ impl Inputs<'_> {
         limits: StartLimits,
     ) -> Result<RoleSettings, Problem> {
         let version = server.version().await?;
+        tls::prepare_upstream(context, upstream.as_ref()).await;
         let (config, own, dynamic) = (context.config(), context.postgresql()?, context.dynamic());
         let role = Upstream {
             standby_cluster: dynamic.standby_cluster.as_ref(),
@@ -153,7 +155,7 @@ fn conninfo(source: &Source, own: &Postgresql, application_name: &str, version: 
     let passfile = own.pgpass.display().to_string();
     PrimaryConninfo {
         upstream: &HostPort { host: source.host.clone(), port: source.port },
-        user: &own.replication,
+        user: &own.member_certificates.account_at(&own.replication, &source.member),
         database: &own.database,
         passfile: own.replication.password.is_some().then_some(passfile.as_str()),
         application_name,

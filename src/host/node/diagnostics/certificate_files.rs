@@ -159,10 +159,13 @@ impl Inventory {
     fn add_server(&mut self, own: &Postgresql, server: &Server) -> Result<(), Problem> {
         let generated = server.conf_text()?.unwrap_or_default();
         let operators = server.operator_settings(own.custom_conf.as_deref())?;
+        let is_included = generated.contains(&server.tls_include());
+        let supplied = if is_included { server.tls_settings()? } else { String::new() };
         let setting = |name: &str| {
             let last = operators.iter().rfind(|it| it.name == name);
             let surus = setting_in(&generated, name).filter(|_| !last.is_some_and(|it| it.is_auto));
-            surus.or_else(|| last.map(|it| it.value.clone())).filter(|value| !value.is_empty())
+            let value = surus.or_else(|| last.map(|it| it.value.clone()));
+            value.or_else(|| setting_in(&supplied, name)).filter(|value| !value.is_empty())
         };
         let is_on = |name| setting(name).and_then(|it| parse_bool(&Value::from(it))) == Some(true);
         if !is_on("ssl") {
@@ -175,10 +178,13 @@ impl Inventory {
         if is_on("ssl_sni") && !files.exists(&certificate)? {
             return Ok(());
         }
-        let chain = self.add_chain(files, SERVER_CERTIFICATE, &certificate);
-        let key = path("ssl_key_file").unwrap_or_else(|| dir.join("server.key"));
-        self.check_key(files, "ssl_key_file", &key, &chain);
-        (self.server_chain, self.server_files) = (chain, vec![certificate, key]);
+        // The daemon itself repairs and renews the generated certificate.
+        if !certificate.starts_with(server.tls_dir()) {
+            let chain = self.add_chain(files, SERVER_CERTIFICATE, &certificate);
+            let key = path("ssl_key_file").unwrap_or_else(|| dir.join("server.key"));
+            self.check_key(files, "ssl_key_file", &key, &chain);
+            (self.server_chain, self.server_files) = (chain, vec![certificate, key]);
+        }
         if let Some(file) = path("ssl_ca_file") {
             self.add_authorities(files, "ssl_ca_file", &file);
             let [file, dir] = ["ssl_crl_file", "ssl_crl_dir"]

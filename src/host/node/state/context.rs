@@ -22,6 +22,7 @@ use crate::guard::deadline::SharedDeadline;
 use crate::node::state::failures::moment;
 use crate::node::state::local::{CopyOutput, LocalState};
 use crate::node::state::method_history::TriedMethods;
+use crate::node::state::tls::TlsState;
 use crate::os::clock;
 use crate::os::rng::random_id;
 use crate::postgres::process::callback::Callbacks;
@@ -72,6 +73,8 @@ pub struct NodeContext {
     /// The value that Surus sets for synchronous_standby_names. `None` if the operator's value
     /// applies or the value in the files has not been read yet.
     pub sync_names: RefCell<Option<String>>,
+    /// The generated certificate, and those of the other members.
+    pub tls: RefCell<TlsState>,
     /// Views of the running flows for the REST API, keyed by chart ID.
     pub machines: RefCell<BTreeMap<String, PublishedMachine>>,
     /// State and knowledge of the running flows.
@@ -206,7 +209,7 @@ impl NodeContext {
     /// # Errors
     /// Returns an error on a witness, which has no server.
     pub fn server(&self) -> Result<Server, Problem> {
-        self.own_server().map(|server| self.as_restored(server))
+        self.own_server().map(|server| self.as_restored(self.without_local_tls(server)))
     }
 
     fn own_server(&self) -> Result<Server, Problem> {
@@ -241,7 +244,7 @@ impl NodeContext {
         change(&mut server.connection);
         *self.server.borrow_mut() = Some(server.clone());
         self.consensus.do_send(SetMember(self.member(), None));
-        Ok(server)
+        Ok(self.without_local_tls(server))
     }
 
     /// Returns the member record published to the other nodes. Until a running PostgreSQL restarts,
@@ -277,12 +280,13 @@ impl NodeContext {
         seen.server.postmaster_alive && is_moved
     }
 
-    /// Returns the `postgresql` section of the configuration file.
+    /// Returns the `postgresql` section of the configuration file, with the members' certificates.
     ///
     /// # Errors
     /// Returns an error on a witness, which has no such section.
     pub fn postgresql(&self) -> Result<Postgresql, Problem> {
-        self.config().postgresql.clone().ok_or_else(|| "a witness does not run PostgreSQL".into())
+        let own = self.config().postgresql.clone().ok_or("a witness does not run PostgreSQL")?;
+        Ok(Postgresql { member_certificates: self.member_certificates(), ..own })
     }
 
     /// Returns the effective `postgresql` settings of this node.

@@ -8,3 +8,4 @@ pub mod local;
 pub mod method_history;
 pub mod notices;
 pub mod scheduled_restart;
+pub mod tls;

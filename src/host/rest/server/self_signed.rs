@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use rcgen::{CertificateParams, DnType, KeyPair, PKCS_ECDSA_P256_SHA256, date_time_ymd};
 use rustls::client::verify_server_name;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject;
@@ -20,10 +19,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use crate::os::rng::random_id;
 use crate::os::{clock, private_file};
 use crate::state_files::REST_CERTIFICATE;
 use crate::tls::libpq::{check_validity, expires_at, fingerprint};
+use crate::tls::self_signed;
 use surus_pure::config::Config;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -179,7 +178,9 @@ fn generate(
     let own = rustix::system::uname().nodename().to_string_lossy().into_owned();
     let own = ServerName::try_from(own).ok().filter(|own| !names.contains(own));
     let names = names.iter().chain(&own).map(|name| name.to_str().into_owned());
-    let text = self_signed_pem(names.collect(), now_s).context(GENERATION_FAILED)?;
+    let validity = now_s.saturating_sub(DAY_S)..now_s + VALIDITY_S;
+    let pair = self_signed::generate(names.collect(), validity).context(GENERATION_FAILED)?;
+    let text = pair.certificate + &pair.key;
     let file = path.display();
     match private_file::write_durably(path, &text) {
         Ok(()) => tracing::info!(%file, "generated a new certificate for the REST API"),
@@ -188,18 +189,6 @@ fn generate(
         }
     }
     parse_pair(text.as_bytes()).ok_or_else(|| GENERATION_FAILED.into())
-}
-
-/// Returns a new self-signed certificate followed by its key, in PEM format.
-fn self_signed_pem(names: Vec<String>, now_s: u64) -> Result<String, rcgen::Error> {
-    let at = |s| date_time_ymd(1970, 1, 1) + Duration::from_secs(s);
-    let mut params = CertificateParams::new(names)?;
-    // OpenSSL looks certificates up by subject, so each subject must be unique.
-    params.distinguished_name.push(DnType::CommonName, format!("surus-{:x}", random_id()));
-    params.not_before = at(now_s.saturating_sub(DAY_S));
-    params.not_after = at(now_s + VALIDITY_S);
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-    Ok(params.self_signed(&key)?.pem() + &key.serialize_pem())
 }
 
 #[cfg(test)]

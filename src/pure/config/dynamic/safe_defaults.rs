@@ -25,6 +25,9 @@ pub struct SafeDefaults {
     pub synchronous_node_count: u32,
     /// Applies only in a synchronous mode.
     pub synchronous_cross_site: CrossSite,
+    /// Whether Surus enables TLS in PostgreSQL. `None` until `cluster/encryption.rs` has decided.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ssl: Option<bool>,
 }
 
 impl SafeDefaults {
@@ -33,6 +36,7 @@ impl SafeDefaults {
         synchronous_mode: SynchronousMode::Quorum,
         synchronous_node_count: 1,
         synchronous_cross_site: CrossSite::Any,
+        ssl: None,
     };
 }
 
@@ -43,10 +47,15 @@ impl fmt::Display for SafeDefaults {
             SynchronousMode::On => "on",
             SynchronousMode::Quorum => "quorum",
         };
+        let ssl = match self.ssl {
+            Some(true) => "ssl is on, ",
+            Some(false) => "ssl is off, ",
+            None => "",
+        };
         write!(
             f,
-            "synchronous_mode is {mode}, synchronous_node_count is {}, and synchronous_cross_site \
-             is {}",
+            "{ssl}synchronous_mode is {mode}, synchronous_node_count is {}, and \
+             synchronous_cross_site is {}",
             self.synchronous_node_count, self.synchronous_cross_site
         )
     }

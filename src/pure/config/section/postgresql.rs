@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use crate::config::{CommandOption, HostPort, RoleSettings, Secret, StandbyCluster, redact};
+use crate::postgres::default_tls::MemberCertificates;
 
 /// The name of the built-in delta method in `create_replica_methods`, and of its section.
 pub const DELTA: &str = "delta";
@@ -82,6 +83,9 @@ pub struct Postgresql {
     pub spare_methods: Vec<ReplicaMethod>,
     /// The time limit of `on_cutover`, and of collecting statistics after a major upgrade.
     pub cutover_task_timeout_s: u64,
+    /// The certificates by which the accounts verify other members. The daemon fills them in.
+    #[serde(skip)]
+    pub member_certificates: MemberCertificates,
 }
 
 impl Postgresql {

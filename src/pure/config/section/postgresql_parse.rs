@@ -70,6 +70,7 @@ pub(crate) fn read(section: &Section, raft: &Raft, env: &BTreeMap<String, String
     Postgresql {
         connect_address: reachable(section, connect, &listening, raft, example),
         proxy_address: section.address("proxy_address", 5432),
+        member_certificates: Default::default(),
         listen_addresses,
         port,
         data_dir: directory(section, "data_dir").unwrap_or_default(),

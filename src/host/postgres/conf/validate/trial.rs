@@ -19,7 +19,9 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::conf::prerequisites::exceeds_memory;
 use crate::state_files;
+use surus_pure::postgres::default_tls::{KEY_PAIR, OperatorTls, Supply};
 use surus_pure::postgres::guc::entries::{Entry, Kind};
+use surus_pure::postgres::guc::inherited::Setting;
 use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, quoted};
 use surus_pure::postgres::version::Feature;
 use surus_pure::problem::{Problem, ResultExt, problem};
@@ -173,7 +175,28 @@ impl<'a> Trial<'a> {
                 paths.insert(name.to_owned(), self.in_data_dir(&path));
             }
         }
+        let is_generated = |path: &String| Path::new(path).starts_with(self.server.tls_dir());
+        if paths.values().any(is_generated) {
+            paths.extend(self.default_tls(parameters));
+        }
         Some(paths)
+    }
+
+    /// Returns the settings that Surus would supply to a server with the generated certificate
+    /// once it has these `parameters`.
+    fn default_tls(&self, parameters: &[Entry]) -> Parameters {
+        let (files, dir) = (self.server.files(), &self.server.data_dir);
+        let given = parameters.iter().map(|it| Setting {
+            name: it.name.to_lowercase(),
+            value: it.text.clone(),
+            ..Setting::default()
+        });
+        let operator = OperatorTls::of(&[], &given.collect::<Vec<_>>());
+        // With a missing file, the trial must fail instead of disabling TLS.
+        let supply = operator.supply(|file| files.exists(&dir.join(file)) == Ok(true));
+        let usual = KEY_PAIR.map(|(name, file)| (name.to_owned(), self.in_data_dir(file)));
+        let supplied = supply.unwrap_or(Supply::Everything).parameters(&self.server.tls_dir());
+        usual.into_iter().chain(supplied).collect()
     }
 
     /// Returns the reason if PostgreSQL rejects the combined entries of both lists.
