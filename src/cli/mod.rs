@@ -99,7 +99,7 @@ fn perform(task: Task) -> Outcome<i32> {
             validate::run_with_summary(&config.find()?, ignore_listen_port, print)
         }
         Task::FromPatroni(args) => from_patroni::run(&args),
-        Task::Ctl(arguments) => ctl::execute(&arguments),
+        Task::Ctl(arguments) => ctl::execute(&arguments, "surus ctl"),
         Task::Doctor(task) => ctl::run_doctor(task),
         Task::Dump(arguments) => ctl::exit_code(dump::perform(&arguments)),
         Task::View(args) => view::run(&args),

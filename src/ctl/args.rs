@@ -50,8 +50,7 @@ pub struct Arguments {
     /// Connection options
     #[command(flatten)]
     pub client: ClientOptions,
-    /// Exit with status 1 if the operation fails; without this option, most commands print the
-    /// failure and exit with status 0, as patronictl does
+    /// Exit with status 1 if the operation fails; only the name patronictl needs this option
     #[arg(long, global = true, help_heading = GLOBAL, display_order = 1000, hide_env_values = true)]
     #[arg(env = "PATRONICTL_STRICT", value_parser = FalseyValueParser::new())]
     pub strict: bool,

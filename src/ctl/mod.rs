@@ -1,8 +1,8 @@
 //! The operator's Patroni-compatible commands: `surus ctl`, `surusctl` and `patronictl`.
 //!
-//! The commands use the REST API of the first member that responds. They exit as `patronictl` does:
-//! 0 on success, 1 with `Error: …` or `Aborted!`, and 2 for invalid usage. If a member refuses a
-//! request, the command prints `Failed…` and exits with 0, or with 1 under `--strict`.
+//! The commands use the REST API of the first member that responds. They exit with 0 on success,
+//! 1 after any failure, and 2 for invalid usage. Under the name `patronictl`, a failure that the
+//! command only records with `record_failure` gives 0 without `--strict`, as in Patroni.
 mod args;
 pub(crate) mod client;
 pub mod command;
@@ -71,7 +71,7 @@ pub(crate) fn run(command: Command, args: Vec<OsString>, called_as: &str) -> i32
         let parsed = matches(command.bin_name(called_as.to_owned()), argv)
             .and_then(|matches| Arguments::from_arg_matches(&matches))
             .and_then(|arguments| arguments.check().map(|()| arguments));
-        parsed.map_or_else(|error| print_usage(&error), |arguments| execute(&arguments))
+        parsed.map_or_else(|error| print_usage(&error), |arguments| execute(&arguments, called_as))
     })
 }
 
@@ -82,9 +82,11 @@ pub(crate) fn print_usage(error: &clap::Error) -> i32 {
 }
 
 /// Runs a parsed command and returns the exit code.
-pub(crate) fn execute(arguments: &Arguments) -> i32 {
+pub(crate) fn execute(arguments: &Arguments, called_as: &str) -> i32 {
+    let is_strict = arguments.strict || called_as != "patronictl";
+    render::table::forget_failure();
     match exit_code(perform(arguments)) {
-        0 if arguments.strict && render::table::has_failed() => 1,
+        0 if is_strict && render::table::has_failed() => 1,
         code => code,
     }
 }

@@ -100,7 +100,7 @@ pub fn role_name(role: RoleChoice) -> &'static str {
 }
 
 /// Returns the named members (all if `names` is empty) that have the role. Unknown names are
-/// reported, and fail under `--strict`. The other members are still processed, as with patronictl.
+/// reported, and fail the command. The other members are still processed, as with patronictl.
 pub fn choose(
     scope: &str,
     body: &Cluster,
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn unknown_member_does_not_block_known_members() {
         assert_eq!(chosen(&["gone", "b"], None), Ok("b".into()));
-        assert!(table::has_failed(), "--strict exits with 1");
+        assert!(table::has_failed(), "the command exits with 1");
         let error = "y is not a member of cluster x; z is not a member of cluster x";
         assert_eq!(chosen(&["y", "z"], None), Err(Stop::Error(error.into())));
     }

@@ -34,7 +34,7 @@ def wait_for_quorum(host: Host) -> None:
 def make_primary(host: Host) -> None:
     host.wait("leader streaming=2")
     if members(host)[host.name]["Role"] != "Leader":
-        host.run(f"surus ctl switchover --candidate {host.name} --force --strict")
+        host.run(f"surus ctl switchover --candidate {host.name} --force")
     host.wait(f"leader={host.name} streaming=2")
     wait_for_quorum(host)
 
@@ -123,10 +123,10 @@ def add_member_with_failing_method(manual: Manual, lab: Lab, pg1: Host) -> None:
     manual.command("flows.md", "Write a scenario for the failure", "sim").show(pg1)
 
     pg4.edit_config(r"\[unpack\]", "[unpack, basebackup]")
-    pg1.run("surus ctl reload main pg4 --force --strict")
+    pg1.run("surus ctl reload main pg4 --force")
     pg1.wait("streaming=3")
     pg4.stop()
-    wait_until("pg4 is removed", lambda: pg1.attempt("surus ctl members remove pg4 --force --strict").returncode == 0)
+    wait_until("pg4 is removed", lambda: pg1.attempt("surus ctl members remove pg4 --force").returncode == 0)
 
 
 def with_rules(example: str, host: Host) -> str:
@@ -138,7 +138,7 @@ def with_rules(example: str, host: Host) -> str:
 def set_up_standby_cluster(manual: Manual, lab: Lab, pg1: Host) -> Host:
     """Returns the standby leader."""
     page = "standby-cluster.md"
-    pg1.run("surus ctl edit-config --apply - --force --strict", stdin=with_rules(manual.block(page, "site_b: {"), pg1))
+    pg1.run("surus ctl edit-config --apply - --force", stdin=with_rules(manual.block(page, "site_b: {"), pg1))
     site = lab.add_cluster(manual.block(page, "surus init"))
     logins = r"^    superuser:.*\n.*\n.*\n"
     for host in site:

@@ -41,7 +41,7 @@ def allow_network(members: list[Host]) -> None:
     rule = text.splitlines()[-1].strip()
     editor = f"#!/bin/sh\nsed -i 's|^\\( *\\)- local all all peer$|&\\n\\1{rule}|' \"$1\"\n"
     members[0].run("cat >editor && chmod +x editor", stdin=editor)
-    members[0].run(command.text.replace("sudo", "sudo EDITOR=$PWD/editor") + " --force --strict")
+    members[0].run(command.text.replace("sudo", "sudo EDITOR=$PWD/editor") + " --force")
     for host in members:
         wait_for(host, "SELECT count(*) FROM pg_hba_file_rules WHERE address = '10.2.0.0'", "1")
 

@@ -96,7 +96,7 @@ check_replacement() {
 }
 
 replace_configuration() {
-    surus ctl edit-config --replace - --force --quiet --strict <<<"$CONFIG"
+    surus ctl edit-config --replace - --force --quiet <<<"$CONFIG"
 }
 
 # Replaces the stored configuration $1, and sets `is_changed`. The other Job of `kubectl apply` may do so concurrently,
@@ -116,7 +116,7 @@ restart() {
     local options=()
     [ "$current" -gt 1 ] || options=(--in-place)
     # The rolling restart of an interrupted upgrade may still be running.
-    surus ctl restart --rolling --pending --force --strict "${options[@]}" || surus ctl wait no-pending-restart
+    surus ctl restart --rolling --pending --force "${options[@]}" || surus ctl wait no-pending-restart
 }
 
 before() {

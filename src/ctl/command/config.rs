@@ -12,7 +12,7 @@ use serde_json::{Map, Value};
 use crate::ctl::args::{Cluster, EditConfig};
 use crate::ctl::client::{ACTION_WAIT, Client};
 use crate::ctl::input::read_text;
-use crate::ctl::render::table::{line, sorted, yaml};
+use crate::ctl::render::table::{line, record_failure, sorted, yaml};
 use crate::ctl::{Outcome, prompt, select};
 use surus_pure::api::admin::config::{warnings, with_case_variants_deleted};
 use surus_pure::cluster::state::config_patch::merge;
@@ -61,9 +61,11 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
     let piped = [&task.apply, &task.replace].into_iter().flatten().any(|file| file == "-");
     if piped && !task.force {
         line("Use --force option to apply changes");
+        record_failure();
         return Ok(());
     }
     if !task.force && !prompt::yes("Apply these changes?")? {
+        record_failure();
         return Ok(());
     }
     let answer = client.replace_config(&after, version.as_deref(), ACTION_WAIT)?;

@@ -99,7 +99,7 @@ fn print_once(client: &Client, clusters: &[String], site: Option<&str>, layout: 
     for cluster in wanted {
         let known = *cluster == scope;
         if !known {
-            // patronictl lists an unknown cluster as empty and exits with 0.
+            // patronictl lists an unknown cluster as empty.
             table::record_failure();
             eprintln!("There is no cluster {cluster:?} here; this cluster is named {scope:?}");
         }

@@ -75,8 +75,7 @@ fn config_path(demote: &[String]) -> String {
     if named.is_empty() { "/config".into() } else { format!("/config?{}", named.join("&")) }
 }
 
-/// Prints a member's rejection and returns true if there was one. The command then exits with 0, as
-/// patronictl does.
+/// Prints a member's rejection and returns true if there was one.
 fn refused(what: &str, answer: &Response) -> bool {
     let refused = answer.code != 200;
     if refused {

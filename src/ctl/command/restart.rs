@@ -11,6 +11,7 @@ use crate::ctl::steps;
 use crate::ctl::{Outcome, Stop, prompt, schedule_time};
 use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::config::Dynamic;
+use surus_pure::config::reload_diff::is_failure;
 use surus_pure::problem::Problem;
 
 const SHORT_WAIT: Duration = Duration::from_secs(30);
@@ -162,11 +163,18 @@ pub fn reload(client: &Client, task: &Reload) -> Outcome {
         let name = &member.name;
         line(&match client.call("POST", &member.base, "/reload", None, SHORT_WAIT) {
             Ok(Response { code: 200, .. }) => format!("No changes to apply on member {name}"),
-            Ok(Response { code: 202, body, .. }) => format!(
-                "Reload request received for member {name} and will be processed within \
-                 {seconds} seconds{}",
-                body.lines().skip(1).map(|detail| format!("\n  {detail}")).collect::<String>()
-            ),
+            Ok(Response { code: 202, body, .. }) => {
+                // The first line is Patroni's fixed text.
+                let details = || body.lines().skip(1);
+                if details().any(is_failure) {
+                    table::record_failure();
+                }
+                format!(
+                    "Reload request received for member {name} and will be processed within \
+                     {seconds} seconds{}",
+                    details().map(|detail| format!("\n  {detail}")).collect::<String>()
+                )
+            }
             other => failed("reload", name, other),
         });
     }

@@ -88,7 +88,10 @@ pub fn version(client: &Client, task: &Version) -> Outcome {
     for member in select::choose(&scope, &body, &task.members, None)? {
         let name = &member.name;
         line(&match client.get(&member.base, "/patroni").and_then(parse).and_then(decode) {
-            Err(error) => format!("{name}: failed to get version: {error}"),
+            Err(error) => {
+                table::record_failure();
+                format!("{name}: failed to get version: {error}")
+            }
             Ok(status) => format!("{name}: {}", versions(&status)),
         });
     }

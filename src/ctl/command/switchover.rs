@@ -363,15 +363,16 @@ fn send_request(client: &Client, scope: &str, request: &SwitchRequest) -> Outcom
 
 fn report(action: &str, answer: &Response) -> String {
     let text = answer.body.trim();
+    // Patroni's API returns 200 even if a member other than the candidate has become the leader.
+    if !matches!(answer.code, 200 | 202) || text.contains("\" instead of \"") {
+        table::record_failure();
+    }
     match answer.code {
         200 | 202 => format!("{} {text}", list::now()),
         503 if text.contains("status unknown") => {
             format!("{} result unknown, details: {}, {text}", titled(action), answer.code)
         }
-        code => {
-            table::record_failure();
-            format!("{} failed, details: {code}, {text}", titled(action))
-        }
+        code => format!("{} failed, details: {code}, {text}", titled(action)),
     }
 }
 
@@ -438,13 +439,22 @@ mod tests {
         assert!(report(2, 1, None).is_some_and(|text| text.contains("1 logical slot(s)")));
     }
 
-    /// The recorded failure makes the command exit with 1 under `--strict`.
+    /// The recorded failure makes the command exit with 1.
     #[test]
     fn rejected_leader_change_is_a_failure() {
         let answer = |code| Response { code, body: String::from("why"), etag: None };
         assert!(report("switchover", &answer(200)).ends_with(" why"));
         assert_eq!(report("failover", &answer(412)), "Failover failed, details: 412, why");
         assert!(table::has_failed());
+        for (code, body, is_failure) in [
+            (503, "Switchover status unknown after 20 seconds", true),
+            (200, "Switched over to \"b\" instead of \"c\"", true),
+            (200, "Successfully switched over to \"b\"", false),
+        ] {
+            table::forget_failure();
+            report("switchover", &Response { body: body.into(), ..answer(code) });
+            assert_eq!(table::has_failed(), is_failure, "{body}");
+        }
     }
 
     #[test]

@@ -90,7 +90,7 @@ thread_local! {
 }
 
 /// Formats a failure of a member that rejected a request or did not respond, and records it so that
-/// the command exits with 1 under `--strict`.
+/// the command exits with 1.
 pub fn failed(what: impl Display) -> String {
     record_failure();
     format!("Failed: {what}")
@@ -99,6 +99,11 @@ pub fn failed(what: impl Display) -> String {
 /// Records a failure like [`failed`], for messages without the `Failed:` prefix.
 pub fn record_failure() {
     REFUSED.set(true);
+}
+
+/// Discards the failure of an earlier command in this process.
+pub fn forget_failure() {
+    REFUSED.set(false);
 }
 
 pub fn has_failed() -> bool {

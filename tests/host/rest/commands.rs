@@ -1,5 +1,6 @@
 //! Tests the output of operator commands, run as processes against a fake node.
 use std::io::Write;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
@@ -144,7 +145,7 @@ fn schedule_in_the_past_is_rejected_with_patroni_message() {
     let result = |args: &[&str]| {
         let passed = ["--scheduled", "2020-01-01T00:00Z", "--force"];
         let result = surus(&[&["-d", &address][..], args, &passed].concat());
-        assert_eq!(result.status.code(), Some(0), "{result:?}");
+        assert_eq!(result.status.code(), Some(1), "{result:?}");
         text(&result.stdout).trim_end().lines().next_back().map(str::to_owned).unwrap_or_default()
     };
     let refused = "Switchover failed, details: 422, Cannot schedule switchover in the past";
@@ -153,6 +154,37 @@ fn schedule_in_the_past_is_rejected_with_patroni_message() {
         "Failed: restart for member pg0, status code=422, (Cannot schedule restart in the past)";
     assert_eq!(result(&["restart", "batman", "pg0"]), refused);
     assert_eq!(live.received(), Vec::<String>::new());
+}
+
+#[test]
+fn reported_failure_gives_status_0_only_under_the_name_patronictl() {
+    let live = Live::start(leader());
+    let address = format!("127.0.0.1:{}", live.port);
+    for (command, input) in [
+        ("switchover --scheduled 2020-01-01T00:00Z --force", ""),
+        ("restart batman pg0 --pg-version 9.6.2 --force", ""),
+        ("reload batman pg0 absent --force", ""),
+        ("version batman pg0 absent", ""),
+        ("list another", ""),
+        ("query -m absent --command SELECT", ""),
+        ("edit-config -s loop_wait=7", "n\n"),
+        ("edit-config --apply -", "loop_wait: 7"),
+    ] {
+        for (name, first, code) in [
+            ("surus", "ctl", 1),
+            ("surusctl", "-k", 1),
+            ("patronictl", "-k", 0),
+            ("patronictl", "--strict", 1),
+        ] {
+            let mut program = Command::new(env!("CARGO_BIN_EXE_surus"));
+            program.arg0(name).args([first, "-d", &address]).args(command.split(' '));
+            program.env_remove("HOME").stdin(Stdio::piped()).stdout(Stdio::null());
+            let mut child = program.stderr(Stdio::piped()).spawn().expect("the command starts");
+            child.stdin.take().expect("a pipe").write_all(input.as_bytes()).ok();
+            let result = child.wait_with_output().expect("the command exits");
+            assert_eq!(result.status.code(), Some(code), "{name} {first} {command}: {result:?}");
+        }
+    }
 }
 
 #[test]

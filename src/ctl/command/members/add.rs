@@ -2,14 +2,14 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::change::rows;
 use crate::ctl::Outcome;
 use crate::ctl::args::{AddMember, JoinRole, NewToken};
 use crate::ctl::client::{Client, OutageTimer};
 use crate::ctl::command::tokens;
-use crate::ctl::render::table::line;
+use crate::ctl::render::table::{line, yaml};
 use crate::ctl::steps::StepWatch;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub fn add(client: &Client, args: &AddMember) -> Outcome {
         (_, true) => JoinRole::Learner,
         _ => JoinRole::Voter,
     };
-    let scope = client.scope(&client.cluster()?);
+    let scope = yaml(&json!({"scope": client.scope(&client.cluster()?)}));
     let before = names(client)?;
     let (token, issuers) =
         tokens::issue(client, &NewToken { role, ttl: args.ttl.clone(), uses: 1 })?;
@@ -34,7 +34,7 @@ pub fn add(client: &Client, args: &AddMember) -> Outcome {
         "# Add this to the new node's configuration file, which also needs `name` and `restapi`; \
          {postgresql}.\n\
          # Then start Surus on that node. The token is valid for one node until {}.\n\
-         scope: {scope}\n\
+         {scope}\n\
          raft:\n  data_dir: /var/lib/surus/raft\n  self_addr: ADDRESS-OF-THE-NEW-NODE\n  token: {}",
         issuers.until,
         token.text()

@@ -8,7 +8,9 @@ use super::change::path_of;
 use crate::ctl::Outcome;
 use crate::ctl::args::MoveMember;
 use crate::ctl::client::{Client, Endpoint, Response, listing};
-use crate::ctl::render::table::line;
+use crate::ctl::render::table::{failed, line};
+use surus_pure::api::bodies::cluster::Cluster;
+use surus_pure::api::bodies::diagnosis::Cause;
 use surus_pure::problem::Problem;
 
 /// The response timeout. A member tries for ten seconds to reach the member that has moved.
@@ -20,16 +22,18 @@ type MemberResponse = (String, Result<Response, Problem>);
 /// Makes the other members connect to a member's new address. Each member is contacted directly,
 /// because without a majority the change cannot be replicated.
 pub fn move_member(client: &Client, args: &MoveMember) -> Outcome {
-    let mut is_accepted = false;
-    for (name, answer) in notify_members(client, args, RESPONSE_TIMEOUT)? {
-        let message = match answer {
-            Ok(answer) => {
-                is_accepted |= matches!(answer.code, 200 | 202);
-                answer.body.trim().to_owned()
+    let (cluster, mut is_accepted) = (listing(client)?, false);
+    for (name, answer) in notify_members(client, &cluster, args, RESPONSE_TIMEOUT) {
+        is_accepted |= answer.as_ref().is_ok_and(|it| matches!(it.code, 200 | 202));
+        line(&match answer {
+            // A member that is already connected to the moved one responds with 409.
+            Ok(Response { code: 200 | 202 | 409, body, .. }) => format!("{name}: {}", body.trim()),
+            Ok(Response { body, .. }) => failed(format_args!("{name}: {}", body.trim())),
+            Err(_) if is_down(&cluster, &name) => {
+                format!("{name} is down, and learns the address from the Raft log")
             }
-            Err(error) => error.to_string(),
-        };
-        line(&format!("{name}: {message}"));
+            Err(error) => failed(format_args!("{name}: {error}")),
+        });
     }
     if is_accepted {
         return Ok(());
@@ -37,14 +41,20 @@ pub fn move_member(client: &Client, args: &MoveMember) -> Outcome {
     Err(format!("no member accepted the new address of {}", args.name).into())
 }
 
+fn is_down(cluster: &Cluster, name: &str) -> bool {
+    cluster.surus.members.get(name).is_some_and(|member| {
+        member.left || member.diagnosis.as_ref().is_some_and(|it| it.cause == Cause::Silent)
+    }) || cluster.surus.votes.dead.iter().any(|it| it == name)
+}
+
 /// Sends the new address to all other members concurrently, so that a frozen daemon delays none.
 fn notify_members(
     client: &Client,
+    cluster: &Cluster,
     args: &MoveMember,
     wait: Duration,
-) -> Outcome<Vec<MemberResponse>> {
-    let members = listing(client)?.surus.members;
-    let others = members.into_iter().filter(|(name, _)| *name != args.name);
+) -> Vec<MemberResponse> {
+    let others = cluster.surus.members.clone().into_iter().filter(|(name, _)| *name != args.name);
     let calls = others.map(|(name, member)| {
         let (client, path) = (client.clone(), path_of(&args.name));
         let endpoint = Endpoint::of_member(&name, &member.api_url);
@@ -56,7 +66,7 @@ fn notify_members(
     let answers = calls
         .into_iter()
         .map(|(name, call)| (name, call.join().expect("the request thread does not panic")));
-    Ok(answers.collect())
+    answers.collect()
 }
 
 #[cfg(test)]
@@ -78,7 +88,8 @@ mod tests {
         let members = json!({"n1": member, "n2": member, "n3": member});
         let client = testing::client(move |_| Some(json!({"surus": {"members": members}})));
         let args = MoveMember { name: "n3".into(), address: "10.0.0.9:2380".into() };
-        let answers = notify_members(&client, &args, wait).expect("the member list is available");
+        let cluster = listing(&client).expect("the member list is available");
+        let answers = notify_members(&client, &cluster, &args, wait);
         answers.into_iter().map(|(name, answer)| (name, answer.is_ok())).collect()
     }
 
