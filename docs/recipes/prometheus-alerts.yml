@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replica {{ $labels.name }} is {{ $value | humanize1024 }}B behind the primary.
-          action: Run `surus ctl why {{ $labels.name }}` to see whether it can be promoted.
+          action: Run `surus ctl why NAME` to see whether it can be promoted.
 
       - alert: SurusRemoteProblem
         expr: max by (scope) (surus_remote_problems) > 0

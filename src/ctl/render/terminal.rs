@@ -17,7 +17,8 @@ pub(crate) fn width() -> Option<usize> {
 }
 
 /// Wraps each line at spaces if a width is known, and escapes control characters. Continuation
-/// lines are indented by two more spaces. A word is never split, so that it can be copied.
+/// lines are indented by two more spaces. A word or command is never split, so that it can be
+/// copied.
 pub(crate) fn wrap(text: &str, width: Option<usize>) -> String {
     let text = printable(text);
     let Some(width) = width else { return text };
@@ -29,7 +30,18 @@ fn wrap_line(line: &str, width: usize) -> String {
     let indent = &line[..line.len() - words.len()];
     let hanging = format!("{indent}  ");
     let options = Options::new(width).initial_indent(indent).subsequent_indent(&hanging);
-    textwrap::fill(words, options.break_words(false).word_splitter(WordSplitter::NoHyphenation))
+    let options = options.break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    with_whole_commands(words, |words| textwrap::fill(words, options))
+}
+
+/// Calls `wrap` with a form of `text` in which everything between two backquotes is one word.
+pub(crate) fn with_whole_commands(text: &str, wrap: impl FnOnce(&str) -> String) -> String {
+    /// A character for private use, which is one column wide.
+    const GLUE: &str = "\u{e000}";
+    let mut parts: Vec<String> = text.split('`').map(str::to_owned).collect();
+    let closed = parts.len() - 1;
+    parts[..closed].iter_mut().skip(1).step_by(2).for_each(|it| *it = it.replace(' ', GLUE));
+    wrap(&parts.join("`")).replace(GLUE, " ")
 }
 
 /// Escapes all control characters except newline and tab, so that a name or message from the
@@ -79,6 +91,12 @@ mod tests {
             wrap(&format!("token: {token} ok"), Some(20)),
             format!("token:\n  {token}\n  ok")
         );
+    }
+
+    #[test]
+    fn command_is_not_split() {
+        let text = "then run `surus ctl reinit main 'a  b'` or `c d";
+        assert_eq!(wrap(text, Some(20)), "then run\n  `surus ctl reinit main 'a  b'`\n  or `c d");
     }
 
     #[test]

@@ -1,4 +1,5 @@
 //! Formats the findings for a terminal.
+use crate::ctl::render::terminal::with_whole_commands;
 use surus_pure::doctor::{Finding, Severity};
 
 /// The column at which the text of a finding begins.
@@ -38,8 +39,12 @@ fn block(finding: &Finding, width: Option<usize>) -> String {
     format!("{text}\n{}", paragraph("", &format!("to do: {}", finding.remedy), width))
 }
 
-/// Returns `text` indented after `label`. A word is never split, so that a path can be copied.
+/// Returns `text` indented after `label`. A path or command stays whole, so that it can be copied.
 fn paragraph(label: &str, text: &str, width: Option<usize>) -> String {
+    with_whole_commands(text, |text| fill(label, text, width))
+}
+
+fn fill(label: &str, text: &str, width: Option<usize>) -> String {
     let fits = |line: &str, word: &str| {
         width.is_none_or(|width| line.chars().count() + word.chars().count() < width)
     };

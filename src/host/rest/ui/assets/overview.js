@@ -55,7 +55,9 @@ function outageNotice(outage) {
  * @param {string} text
  */
 function withCode(text) {
-  return text.split(/`([^`]+)`/).map((part, at) => (at % 2 ? html("code", {}, part) : part));
+  // A quoted name may contain a backquote.
+  const parts = text.split(/`((?:(?<=[ =])'[^']*'|[^`])+)`/);
+  return parts.map((part, at) => (at % 2 ? html("code", {}, part) : part));
 }
 
 /** @param {string} remedy */
