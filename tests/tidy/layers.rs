@@ -142,12 +142,13 @@ const NODE: Rows = &[
     ("standby_cluster", "source"),
     ("health", "source"),
     ("provision", "source standby_cluster archive health/second_primary"),
-    ("diagnostics", "source health maintenance provision standby_cluster/settings"),
+    ("logins", "source"),
+    ("diagnostics", "source logins health maintenance provision standby_cluster/settings"),
     ("config_files", "source health hooks"),
     ("standby", "source standby_cluster config_files"),
     ("standby/repair", "config_files flow_actor/ledger"),
     ("slots", "source health config_files standby/repair"),
-    ("api", "takeover watchdog health standby_cluster diagnostics config_files provision"),
+    ("api", "takeover watchdog health standby_cluster diagnostics config_files provision logins"),
     ("status", "provision slots"),
     ("transitions", "hooks"),
     ("flow_actor", "health transitions"),
@@ -330,9 +331,10 @@ fn restricted_names_stay_in_their_modules() {
 /// Spawned work outlives a change of role unless it runs in `task::during`.
 #[test]
 fn only_listed_modules_spawn_work() {
-    let allowed = "api/requests ha_loop/preparation ha_loop/rollout ha_loop/scheduled_restart \
-                   health/monitor health/monitor/crash health/monitor/held_wal \
-                   health/monitor/postmaster standby/check standby/restore_command task";
+    let allowed = "api/reload/credentials api/requests ha_loop/preparation ha_loop/rollout \
+                   ha_loop/scheduled_restart health/monitor health/monitor/crash \
+                   health/monitor/held_wal health/monitor/postmaster standby/check \
+                   standby/restore_command task";
     let spawns = |it: &Source| {
         ["actix::spawn", "tokio::spawn", "detach"].iter().any(|n| it.names.contains(*n))
     };

@@ -92,7 +92,7 @@ pub(crate) fn server_at_start(config: &Postgresql, state_dir: &Path) -> Result<S
 }
 
 /// Returns the connection to the local server, derived from the configuration file only.
-fn connection(config: &Postgresql, run_as: Option<&Account>) -> Connection {
+pub(crate) fn connection(config: &Postgresql, run_as: Option<&Account>) -> Connection {
     let user = &config.superuser;
     // Without credentials, only `peer` admits the superuser under the rules of a new cluster.
     let may_need_peer = user.password.is_none() && !user.has_certificate();

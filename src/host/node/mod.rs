@@ -11,6 +11,7 @@ pub mod flow_actor;
 pub mod ha_loop;
 pub mod health;
 pub mod hooks;
+mod logins;
 pub mod maintenance;
 pub(crate) mod pooler;
 pub mod provision;

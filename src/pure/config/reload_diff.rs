@@ -6,6 +6,8 @@
 //! value.
 //!
 //! The effect of each key is declared in `keys.rs`.
+pub mod credentials;
+
 use std::fmt;
 use std::path::PathBuf;
 
@@ -24,15 +26,21 @@ pub enum Effect {
     RestartSurus,
     /// Used only when a cluster is created. An existing cluster is unaffected.
     AtCreation,
+    /// The previous credentials remain until PostgreSQL accepts the new ones.
+    AwaitsRole,
     /// The old value remains because the new value was rejected for the given reason.
     Refused(String),
 }
 
 /// The effects that defer a valid change, and the message prefix for each effect.
-const DEFERRED: [(Effect, &str); 3] = [
+const DEFERRED: [(Effect, &str); 4] = [
     (Effect::RestartSurus, "needs a restart of Surus"),
     (Effect::RestartPostgresql, "needs a restart of PostgreSQL"),
     (Effect::AtCreation, "has no effect on an existing cluster (use `surus ctl edit-config`)"),
+    (
+        Effect::AwaitsRole,
+        "needs a change of the role's password or privileges (see `surus doctor`)",
+    ),
 ];
 
 /// Decodes a message in the response to a reload. Returns true if it reports a change that failed,
@@ -65,6 +73,12 @@ impl Change {
                 *effect = Effect::Refused(why.to_string());
             }
         }
+    }
+
+    /// Records that the account `key` keeps its previous credentials.
+    pub fn await_role(&mut self, key: &'static str) {
+        self.0.retain(|(changed, _)| *changed != key);
+        self.0.push((key, Effect::AwaitsRole));
     }
 
     fn keys(&self, wanted: &Effect) -> Vec<&'static str> {

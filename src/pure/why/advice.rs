@@ -11,7 +11,8 @@ use crate::quoting::ctl;
 use crate::why::promotion::Contest;
 
 const CHECK_LOGIN: &str = "fix this error; if the login is rejected, check \
-    postgresql.authentication.replication on this member and pg_hba on its source";
+    postgresql.authentication.replication on this member, and the role's password and pg_hba on \
+    its source";
 
 /// Explains an error without the advice that depends on the state of the cluster.
 pub(crate) fn of_error(kind: FailureKind, error: &str) -> Diagnosis {

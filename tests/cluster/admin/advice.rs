@@ -213,10 +213,15 @@ impl Lab {
 
     fn reconnect_with_wrong_password(&mut self) {
         self.password("replication", "wrong");
-        self.ctl(&["reload", "--force"]);
+        // A reload would keep the password that works.
+        self.cluster.nodes[self.replica].kill_daemon();
+        self.cluster.start(self.replica);
         let node = &self.cluster.nodes[self.replica];
         let passwords = || fs::read_to_string(node.dir.join("pgpass")).unwrap_or_default();
-        wait_until("the reload", 30, || passwords().contains("wrong"));
+        wait_until("the new passfile", 30, || {
+            self.cluster.ctl(self.primary, &["reload", "--force"]);
+            passwords().contains("wrong")
+        });
         let pid = node.sql("SELECT pid FROM pg_stat_wal_receiver").and_then(|pid| pid.parse().ok());
         process::signal(pid.expect("a WAL receiver"), Signal::TERM);
     }

@@ -1,5 +1,6 @@
 //! Tests of routine operation: pause, restarts, shutdown and rolling changes.
 pub(crate) mod advice;
+mod credentials;
 pub(crate) mod doctor;
 pub(crate) mod pause;
 pub(crate) mod pooler;

@@ -1,4 +1,6 @@
 //! Reloads the configuration file and updates every component that holds values from it.
+mod credentials;
+
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -51,6 +53,7 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
     check_change(&view.cluster, (context.id, &member), |id| context.reports(&view).get(id))?;
     let (mut new, mut changed) = change(&old, new);
     redact::register(&new);
+    credentials::choose(context, &mut new, &mut changed).await;
     apply_rejectable_changes(context, &old, &mut new, &mut changed);
     for warning in &new.warnings {
         tracing::warn!("configuration: {warning}");
@@ -78,10 +81,15 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
         messages
             .extend(context.seen.borrow().settings.verdict.refusals().map(config_files::omission));
     }
+    announce(context);
+    Ok(messages)
+}
+
+/// Ends the delays of the work that has failed with the previous configuration.
+fn announce(context: &NodeContext) {
     context.seen.borrow_mut().reloads += 1;
     context.wake.poll.notify_one();
     context.wake.cycle.notify_one();
-    Ok(messages)
 }
 
 /// Updates the components that can reject a new value, in which case the old one stays in effect.

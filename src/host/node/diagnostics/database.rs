@@ -4,9 +4,11 @@ use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::client::bytes;
 use crate::postgres::client::session::{Session, literal};
+use crate::postgres::replication::roles::missing_rewind_grants;
 use surus_pure::config::PgUser;
+use surus_pure::config::reload_diff::credentials::Account;
 use surus_pure::doctor::Finding;
-use surus_pure::doctor::authentication::{Account, Role, unusable_role};
+use surus_pure::doctor::authentication::{Role, unusable_role};
 use surus_pure::doctor::failures::damaged_pages;
 use surus_pure::doctor::next_start::unchecked;
 use surus_pure::problem::Problem;
@@ -42,11 +44,16 @@ async fn of_roles(context: &NodeContext, session: &Session) -> Result<Vec<Findin
     if !context.view().lease.held {
         return Ok(Vec::new());
     }
-    let (own, mut found) = (context.postgresql()?, Vec::new());
-    let accounts = [(Account::Superuser, &own.superuser), (Account::Replication, &own.replication)];
-    let rewind = own.rewind.as_ref().map(|user| (Account::Rewind, user));
-    for (account, user) in accounts.into_iter().chain(rewind) {
-        found.extend(unusable_role(account, user, role(session, user).await?));
+    let own = context.asked.credentials.borrow().as_in_file(&context.postgresql()?);
+    let mut found = Vec::new();
+    for account in Account::ALL {
+        let Some(user) = account.get(&own) else { continue };
+        let grants = match account {
+            Account::Rewind => missing_rewind_grants(session, &user.username).await?,
+            _ => Vec::new(),
+        };
+        let role = role(session, user).await?;
+        found.extend(unusable_role(account, user, role, (&own.database, &grants)));
     }
     Ok(found)
 }

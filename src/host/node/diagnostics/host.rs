@@ -16,7 +16,8 @@ use crate::consensus::OtherClusters;
 use crate::node::NodeContext;
 use crate::node::diagnostics::certificate_files::{self, SERVER_CERTIFICATE};
 use crate::node::diagnostics::{
-    adoption, clients, database, inodes, memory, next_start, other_managers, server, systemd_unit,
+    adoption, clients, credentials, database, inodes, memory, next_start, other_managers, server,
+    systemd_unit,
 };
 use crate::node::health::{disk_space, edited_files};
 use crate::node::provision::preflight;
@@ -118,6 +119,7 @@ async fn inspect(context: &NodeContext, found: &RefCell<Inspection>) {
         edited_files::findings(context, is_running).map(add),
         clients::findings(context, running).map(add),
         database::findings(context, running).map(add),
+        Box::pin(credentials::findings(context)).map(add),
         adoption::findings(context).map(add),
         other_clusters(context).map(add),
         Box::pin(settings::compare_as_leader(context, running)).map(|compared| match compared {

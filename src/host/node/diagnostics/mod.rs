@@ -4,6 +4,7 @@ pub mod certificate_expiry;
 mod certificate_files;
 mod certificate_renewal;
 mod clients;
+mod credentials;
 mod database;
 mod failures;
 pub mod host;

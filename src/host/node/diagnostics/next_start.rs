@@ -22,7 +22,10 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// Returns the findings. Waits for the disks without a timeout.
 pub(super) async fn findings(context: &NodeContext) -> Vec<Finding> {
-    let (config, hooks) = (context.config(), hooks(context));
+    let (mut config, hooks) = (Config::clone(&context.config()), hooks(context));
+    // Credentials that are kept have their own finding.
+    config.postgresql =
+        config.postgresql.map(|it| context.asked.credentials.borrow().as_in_file(&it));
     // A cutover replaces the data and the binaries.
     let is_stable = context.flows.borrow().cutover().is_none();
     let (server, is_serving) = (context.server().ok(), is_stable && is_serving(context));

@@ -16,7 +16,7 @@ use crate::postgres::{Connection, Server};
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::lost_wal::crashed_run;
 use surus_pure::cluster::standby_cluster::remote_slot::SlotState;
-use surus_pure::config::{HostPort, PgUser};
+use surus_pure::config::{HostPort, PgUser, Secret};
 use surus_pure::postgres::conninfo::pgpass;
 use surus_pure::postgres::wal::local::{LocalWal, last_run};
 use surus_pure::postgres::wal::lsn::Lsn;
@@ -79,6 +79,20 @@ impl Server {
         let queries = ["IDENTIFY_SYSTEM", "SHOW server_version_num", "SHOW transaction_read_only"];
         let output = self.psql_command_for_all(from, &queries).run().await?.stdout;
         parse_probe(&output)
+    }
+
+    /// Opens a replication connection to `from` with `password`. The passfile is not changed,
+    /// because the WAL receiver reads it.
+    pub(crate) async fn try_login(
+        &self,
+        from: &Remote,
+        password: Option<&Secret>,
+    ) -> Result<(), Problem> {
+        let mut psql = self.psql_command(from, "IDENTIFY_SYSTEM");
+        if let Some(password) = password {
+            psql = psql.env("PGPASSWORD", &password.0);
+        }
+        psql.run().await.map(drop)
     }
 
     /// Creates a physical slot on the server at `from` unless it exists, and returns true if it was

@@ -105,6 +105,49 @@ impl Server {
     }
 }
 
+/// Returns the statements that give the role `name` the privileges that pg_rewind needs in the
+/// session's database. A role that does not exist needs all that PUBLIC lacks.
+pub(crate) async fn missing_rewind_grants(
+    session: &Session,
+    name: &str,
+) -> Result<Vec<String>, Problem> {
+    let (role, to) = (literal(name), identifier(name));
+    let role = format!(
+        "coalesce((SELECT rolname FROM pg_catalog.pg_roles WHERE rolname = {role}), \
+         'public')"
+    );
+    let may_execute = REWIND_FUNCTIONS.map(|function| {
+        format!("pg_catalog.has_function_privilege({role}, 'pg_catalog.{function}', 'EXECUTE')")
+    });
+    let may = |privilege| {
+        format!(
+            "pg_catalog.has_database_privilege({role}, pg_catalog.current_database(), \
+             '{privilege}')"
+        )
+    };
+    // pg_rewind creates a temporary table before PostgreSQL 14.
+    let query = format!(
+        "SELECT pg_catalog.current_database(), {}, {} OR \
+         pg_catalog.current_setting('server_version_num')::int >= 140000, {}",
+        may("CONNECT"),
+        may("TEMPORARY"),
+        may_execute.join(", ")
+    );
+    let rows = session.rows(&query).await?;
+    let row = rows.first().ok_or("the query of the role's privileges returned no row")?;
+    let missing = |names: &[&str], first_column: usize| {
+        let lacking = names.iter().zip(first_column..).filter(|(_, at)| row.get(*at) != Some("t"));
+        Some(lacking.map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
+            .filter(|it| !it.is_empty())
+    };
+    let database = identifier(row.get(0_usize).unwrap_or_default());
+    let on_database = missing(&["CONNECT", "TEMPORARY"], 1)
+        .map(|privileges| format!("GRANT {privileges} ON DATABASE {database} TO {to}"));
+    let on_functions = missing(&REWIND_FUNCTIONS, 3)
+        .map(|functions| format!("GRANT EXECUTE ON FUNCTION {functions} TO {to}"));
+    Ok(on_database.into_iter().chain(on_functions).collect())
+}
+
 async fn create_or_alter(session: &Session, role: &Role, hashing: Hashing) -> Result<(), Problem> {
     if role.name.is_empty() {
         return Err("the role name is empty; set `username` in postgresql.authentication".into());

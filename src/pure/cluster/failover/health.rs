@@ -233,8 +233,9 @@ pub fn advice(is_denied: bool, sqlstate: Option<&str>) -> &'static str {
              one in postgresql.database"
         }
         () if is_any(&["28"]) || is_denied && code.is_empty() => {
-            "if the password was changed, update postgresql.authentication.superuser and run \
-             `surus ctl reload`; otherwise fix pg_hba"
+            "if the role's password was changed, update postgresql.authentication.superuser and \
+             run `surus ctl reload`; if only the file was changed, set the same password with \
+             psql's `\\password` on the primary; otherwise fix pg_hba"
         }
         () if code.is_empty() || is_any(&["57014", "55P03"]) => {
             "check the load of the host, and look in pg_locks for a lock on a system catalog"

@@ -4,7 +4,7 @@ use std::path::Path;
 use super::*;
 use crate::config::load;
 
-const FILE: &str = "
+pub(super) const FILE: &str = "
 scope: batman
 name: n1
 log: {level: INFO}

@@ -135,8 +135,8 @@ pub fn cannot_reconnect(upstream: &str, problem: impl Display) -> Finding {
     let text = format!(
         "the member is streaming, but a new replication connection to {upstream} fails: {problem}"
     );
-    let remedy = "check postgresql.authentication.replication on this member, and the role, \
-                  pg_hba and max_wal_senders on its source";
+    let remedy = "check postgresql.authentication.replication on this member, and the role's \
+                  password and attributes, pg_hba and max_wal_senders on its source";
     warning("cannot_reconnect", text, remedy)
 }
 

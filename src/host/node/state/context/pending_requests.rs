@@ -1,9 +1,10 @@
 //! Operator requests that the node has not carried out yet.
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use tokio::sync::oneshot;
 
 use crate::node::state::scheduled_restart::ScheduledRestart;
+use surus_pure::config::reload_diff::credentials::Rotations;
 use surus_pure::node::situation::Requests;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::problem::Problem;
@@ -20,6 +21,10 @@ pub struct PendingRequests {
     pub scheduled_restart: RefCell<ScheduledRestart>,
     /// Lock held while the configuration file is reloaded and applied.
     pub reloading: tokio::sync::Mutex<()>,
+    /// The changes of credentials that a reload could not settle.
+    pub credentials: RefCell<Rotations>,
+    /// True while these changes are tested in the background.
+    pub watches_credentials: Cell<bool>,
 }
 
 impl PendingRequests {
