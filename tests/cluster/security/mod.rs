@@ -13,6 +13,7 @@
 //! - PostgreSQL's OS user prepares links and special files for a root daemon: `privileges` and
 //!   `src/host/os/fs/tests.rs`.
 //! - An unprivileged OS user reads secrets and uses the socket: `hostile` and `state_files`.
+//! - An unprivileged OS user tries every way into a cluster with default settings: `strangers`.
 pub(crate) mod connection_flood;
 pub(crate) mod custom_ca;
 pub(crate) mod foreign_input;
@@ -22,3 +23,4 @@ pub(crate) mod identity;
 pub(crate) mod postgres_tls;
 pub(crate) mod rest_tls;
 pub(crate) mod state_files;
+pub(crate) mod strangers;
