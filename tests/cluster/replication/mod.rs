@@ -1,5 +1,6 @@
 //! Tests of streaming replication, slots, timelines and standby clusters.
 mod absent_standbys;
+mod complete_archive;
 pub(crate) mod defaults;
 mod handover;
 pub(crate) mod logical_slots;
