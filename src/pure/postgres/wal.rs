@@ -22,10 +22,10 @@ pub fn file_name(timeline: u32, lsn: Lsn, segment_bytes: u64) -> String {
     format!("{timeline:08X}{:08X}{:08X}", number / per_half.max(1), number % per_half.max(1))
 }
 
-/// Returns true for the name of a working directory that WAL-E or WAL-G creates in `pg_wal`. It
+/// Returns true for the name of a working directory that a backup tool creates in `pg_wal`. It
 /// holds prefetched segments or the status of uploads, which are useless without that WAL.
 pub fn is_tool_directory(name: &str) -> bool {
-    [".wal-e", ".wal-g", "walg_data"].contains(&name)
+    [".wal-e", ".wal-g", "walg_data", "pbk_prefetch"].contains(&name)
 }
 
 /// Returns true for the name of a file that PostgreSQL archives: a complete or partial segment, a
@@ -129,6 +129,13 @@ fn end(begin: Lsn, length: u32, segment_bytes: u64) -> Lsn {
         }
         at += if at.is_multiple_of(segment_bytes) { HEAD_BYTES as u64 } else { PAGE_HEADER_BYTES };
     }
+}
+
+/// Replaces `%r` in a restore_command with a name that lets the command remove nothing from the
+/// archive. Only a server in recovery has a restartpoint.
+pub fn without_restartpoint(command: &str) -> String {
+    let parts = command.split("%%").map(|part| part.replace("%r", "000000000000000000000000"));
+    parts.collect::<Vec<_>>().join("%%")
 }
 
 /// Expands PostgreSQL's placeholders in `archive_command` for the file at `path`.
@@ -241,5 +248,10 @@ mod tests {
             "cp pg_wal/F /a/F # 100%"
         );
         assert_eq!(expand_archive_command("x %d %", "p", "F"), "x %d %");
+    }
+
+    #[test]
+    fn only_the_placeholder_of_the_restartpoint_is_replaced() {
+        assert_eq!(without_restartpoint("get %f %%r %r"), "get %f %%r 000000000000000000000000");
     }
 }

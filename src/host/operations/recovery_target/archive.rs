@@ -3,20 +3,23 @@ use std::time::Duration;
 
 use crate::postgres::process::command::Program;
 use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::progress::RunningStep;
 use surus_pure::cluster::facts::wait::CommandKind;
+use surus_pure::cluster::progress::{Measure, Step};
 use surus_pure::postgres::restore::backup::Backup;
 use surus_pure::postgres::restore::missing_wal::{
     Archived, EndOfWal, LastSegment, may_sample, segments_near,
 };
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::{expand_archive_command, file_name, timeline_history};
+use surus_pure::postgres::wal::{
+    expand_archive_command, file_name, timeline_history, without_restartpoint,
+};
 use surus_pure::problem::{Problem, problem};
 
 /// The destination of a fetched segment. Like PostgreSQL's own, it is relative and in pg_wal.
 const DESTINATION: &str = "pg_wal/SURUSXLOG";
-/// The value of `%r` that lets a command remove nothing from the archive.
-const NO_RESTARTPOINT: &str = "000000000000000000000000";
-/// Timeout for all runs of restore_command in one check. A bootstrap step has time for two.
+/// Timeout for one run of restore_command in the search for a gap, and for all runs in another
+/// check. A bootstrap step has time for two.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Returns the value that a setting has in a server that is started with `arguments`.
@@ -48,7 +51,7 @@ impl<'a> Archive<'a> {
     /// a segment. The inner error describes the failure of the command.
     async fn fetch(&self, name: &str) -> Result<Result<String, Problem>, Problem> {
         let server = self.server;
-        let command = self.command.replace("%r", NO_RESTARTPOINT);
+        let command = without_restartpoint(&self.command);
         let path = server.data_dir.join(DESTINATION);
         server.files().remove(&path)?;
         // The command may contain secrets, so it is not an argument.
@@ -122,15 +125,15 @@ impl<'a> Archive<'a> {
 
     /// Returns the reason why `end` is not the end of this archive, if there is one.
     pub async fn wal_after(&self, end: &EndOfWal<'_>) -> Result<Option<Problem>, Problem> {
-        let sample = async {
-            let mut found = Vec::new();
-            for segment in end.samples() {
-                let is_found = self.fetch(&segment).await?.is_ok();
-                found.push((segment, is_found));
-            }
-            Ok(Some(found))
-        };
-        Ok(end.check(&within_timeout(sample).await?.unwrap_or_default()).err())
+        let (step, samples) = (RunningStep::begin(Step::Restore), end.samples());
+        let (total, mut found) = (samples.len() as u64, Vec::new());
+        for segment in samples {
+            step.observe(Measure::of_share(found.len() as u64, total));
+            let request = async { Ok(Some(self.fetch(&segment).await?.is_ok())) };
+            let Some(is_found) = within_timeout(request).await? else { break };
+            found.push((segment, is_found));
+        }
+        Ok(end.check(&found).err())
     }
 }
 

@@ -10,7 +10,9 @@ use surus_pure::postgres::guc::recovery_target::{PARAMETERS, Target};
 use surus_pure::postgres::guc::settings::raised_arguments;
 use surus_pure::postgres::restore::ancestry;
 use surus_pure::postgres::restore::backup::Backup;
-use surus_pure::postgres::restore::server_log::{advice, blames_data, ended_before_target};
+use surus_pure::postgres::restore::server_log::{
+    advice, blames_data, ended_before_target, lacks_first_wal,
+};
 use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, problem};
 
@@ -102,7 +104,16 @@ pub(crate) async fn examine_exit(
     if let Some(why) = foreign_backup(server, &record.backup).await? {
         return Ok(Report::Rejected(with_options(context, why)));
     }
-    if let Some(archive) = Archive::of(server, &[]).await?
+    let exists = |name: &str| server.files().exists(&server.data_dir.join(name));
+    let (archive, recovers) =
+        (Archive::of(server, &[]).await?, exists("recovery.signal")? || exists("standby.signal")?);
+    if lacks_first_wal(&log) && (archive.is_none() || !recovers) {
+        return Err(problem!(
+            "the backup needs WAL from the archive; set restore_command in the method's \
+             recovery_conf, and add `recovery_target: immediate` to restore only the backup"
+        ));
+    }
+    if let Some(archive) = archive
         && let Some(failure) = archive.failure(&record.backup).await?
     {
         return Err(problem!("PostgreSQL exited during recovery, and {failure}"));

@@ -14,11 +14,11 @@ use surus_pure::node::source_check::archive::Answer;
 use surus_pure::node::standby::recovery_timeline::History;
 use surus_pure::postgres::wal::archived::{Archived, compare};
 use surus_pure::postgres::wal::lsn::Lsn;
-use surus_pure::postgres::wal::{Segment, expand_archive_command, file_name, timeline_history};
+use surus_pure::postgres::wal::{
+    Segment, expand_archive_command, file_name, timeline_history, without_restartpoint,
+};
 use surus_pure::problem::{Problem, problem};
 
-/// The value that PostgreSQL substitutes for `%r` before it knows a restartpoint.
-const NO_RESTART_POINT: &str = "000000000000000000000000";
 /// The highest exit code with which restore_command reports a missing file.
 const NOT_FOUND_CODE_MAX: i32 = 125;
 /// Numbers the temporary files, because fetches may overlap.
@@ -135,7 +135,7 @@ impl Server {
     ) -> Result<Result<T, Problem>, Problem> {
         // PostgreSQL removes files with this prefix after a crash.
         let path = format!("pg_wal/xlogtemp.fetched{}", FETCHES.fetch_add(1, Ordering::Relaxed));
-        let command = command.replace("%r", NO_RESTART_POINT);
+        let command = without_restartpoint(command);
         let command = expand_archive_command(&command, &path, file);
         let script = format!("cd \"$1\" && rm -f {path} || exit 126\nshift\n{command}");
         let program = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());

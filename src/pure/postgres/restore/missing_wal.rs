@@ -11,9 +11,10 @@ use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
 use crate::problem::{Problem, problem};
 
-/// The sampled segments, as distances from the segment in which recovery ended. The latest comes
-/// first, so that an archive that grows meanwhile does not appear to have a gap.
-const DISTANCES: [u64; 8] = [64, 16, 8, 4, 3, 2, 1, 0];
+/// The longest gap that is always found, in segments.
+const GAP_MAX: u64 = 64;
+/// Further samples, as distances from the segment in which recovery ended.
+const FAR_DISTANCES: [u64; 4] = [1024, 512, 256, 128];
 const ADVICE: &str = "repair the archive, or set a recovery target before that position";
 
 /// Returns false for the commands that conventionally mean that there is no archive, and for
@@ -93,7 +94,8 @@ impl EndOfWal<'_> {
         self.history.last().map_or(Lsn(0), |end| end.at)
     }
 
-    /// Returns the names of the segments to look for, in the order in which to do so.
+    /// Returns the names of the segments to look for. The latest comes first, so that an archive that
+    /// grows meanwhile does not appear to have a gap.
     pub fn samples(&self) -> Vec<String> {
         let size = self.wal_segment_bytes.max(1);
         let name = |distance: u64| {
@@ -102,7 +104,8 @@ impl EndOfWal<'_> {
             let owner = self.history.iter().find(|switch| switch.at > last);
             Some(file_name(owner.or(self.history.last())?.timeline, last, size))
         };
-        DISTANCES.into_iter().filter_map(name).collect()
+        // A gap can begin after the segment in which recovery ended.
+        FAR_DISTANCES.into_iter().chain((0..=GAP_MAX + 1).rev()).filter_map(name).collect()
     }
 
     /// Returns an error if WAL is known to follow the end of recovery. `found` has each of the
@@ -148,7 +151,8 @@ mod tests {
         let end = EndOfWal { history: &history, archived: None, wal_segment_bytes: SIZE };
         let look_up = |name: String| {
             let short = format!("{}:{}", &name[7..8], &name[22..]);
-            (name, archived.contains(&short.as_str()))
+            let is_found = name[8..16] == *"00000000" && archived.contains(&short.as_str());
+            (name, is_found)
         };
         end.check(&end.samples().into_iter().map(look_up).collect::<Vec<_>>())
     }
@@ -173,6 +177,16 @@ mod tests {
         says(&[(1, 6 * SIZE - 80)], &["1:05", "1:07"], "000000010000000000000006 is missing");
         says(&[(1, 3 * SIZE), (2, 5 * SIZE)], &["2:0D"], "segment 00000002000000000000000D");
         says(&[(1, 9 * SIZE), (2, 5 * SIZE)], &[], "timeline 1 continues to 0/9000000");
+    }
+
+    /// Promise P13.
+    #[test]
+    fn every_gap_of_up_to_64_segments_is_found() {
+        for length in 1..=GAP_MAX {
+            let later = format!("1:{:02X}", 6 + length);
+            assert!(check(&[(1, 6 * SIZE)], &[&later]).is_err(), "{length}");
+            assert!(check(&[(1, 6 * SIZE - 80)], &["1:05", &later]).is_err(), "{length}");
+        }
     }
 
     #[test]

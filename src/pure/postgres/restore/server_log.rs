@@ -75,6 +75,12 @@ pub fn advice(log: &[String], backup: &Backup, target: Option<&Target>) -> Optio
     })
 }
 
+/// Returns true if recovery could not begin, because the WAL of the backup's checkpoint is missing.
+pub fn lacks_first_wal(log: &[String]) -> bool {
+    let causes = ["could not locate required checkpoint record", "could not find redo location"];
+    fatal_lines(log).any(|line| causes.iter().any(|cause| line.contains(cause)))
+}
+
 /// Returns true if recovery has replayed all available WAL without reaching its target.
 pub fn ended_before_target(log: &[String]) -> bool {
     fatal_lines(log).any(|line| line.contains("before configured recovery target was reached"))
