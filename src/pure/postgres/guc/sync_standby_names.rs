@@ -43,7 +43,9 @@ pub fn read(setting: &str) -> Option<(usize, Vec<String>)> {
     if setting.is_empty() {
         return None;
     }
-    let (head, list) = setting.split_once('(').unwrap_or(("", setting));
+    // A parenthesis after a quote is part of a name.
+    let parts = setting.split_once('(').filter(|(head, _)| !head.contains('"'));
+    let (head, list) = parts.unwrap_or(("", setting));
     let names = names_in(list.trim_end().trim_end_matches(')'));
     let count = head.rsplit(' ').find(|word| !word.is_empty()).map_or(Ok(1), str::parse);
     Some((count.ok()?, names)).filter(|(_, names)| !names.is_empty())
@@ -109,6 +111,13 @@ mod tests {
         let cases = [("Any", "\"Any\""), ("a\"b", "\"a\"\"b\""), ("1a", "\"1a\""), ("a1$", "a1$")];
         for (name, expected) in cases {
             assert_eq!(quoted(name), expected);
+        }
+    }
+
+    #[test]
+    fn parenthesis_in_a_quoted_name_begins_no_list() {
+        for setting in ["\"Db (x)\"", "ANY 1 (\"Db (x)\")"] {
+            assert_eq!(read(setting), Some((1, vec![String::from("Db (x)")])));
         }
     }
 }
