@@ -97,9 +97,11 @@ fn all_digits(name: &str) -> bool {
 /// Returns true for the names that belong in pg_wal: WAL files, PostgreSQL's directories and
 /// temporary files, and the disk probe.
 fn is_wal_name(name: &str) -> bool {
-    const OTHER_NAMES: [&str; 5] =
-        ["archive_status", "summaries", "RECOVERYXLOG", "RECOVERYHISTORY", DISK_PROBE];
-    OTHER_NAMES.contains(&name) || name.starts_with("xlogtemp.") || wal::is_file_name(name)
+    const OTHER_NAMES: [&str; 3] = ["archive_status", "summaries", DISK_PROBE];
+    // A restore_command may add a suffix to the name of its destination while it writes.
+    const PREFIXES: [&str; 3] = ["xlogtemp.", "RECOVERYXLOG", "RECOVERYHISTORY"];
+    let is_temporary = PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    OTHER_NAMES.contains(&name) || is_temporary || wal::is_file_name(name)
 }
 
 #[cfg(test)]
@@ -127,6 +129,7 @@ mod tests {
             "000000010000000000000002.00000028.backup",
             "archive_status",
             "RECOVERYXLOG",
+            "RECOVERYXLOG.pgbackrest.tmp",
             "surus.disk",
         ] {
             assert!(is_wal_name(name), "{name}");

@@ -1,4 +1,5 @@
 //! Stops the postmaster, and detects immediately when it exits unexpectedly.
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -254,7 +255,11 @@ impl Server {
         // Few commands quote `%p`, because the paths that PostgreSQL passes need no quoting.
         let has_quotes = command.contains("\"%p\"") || command.contains("'%p'");
         let path = if has_quotes { path.to_owned() } else { quoted(path)? };
-        let text = format!("cd {data_dir} && {}", expand_archive_command(command, &path, file));
+        // PostgreSQL derives its umask from the mode of the data directory.
+        let found = self.files().at(&self.data_dir, || std::fs::metadata(&self.data_dir));
+        let umask = if found.is_ok_and(|it| it.mode() & 0o750 == 0o750) { "027" } else { "077" };
+        let command = expand_archive_command(command, &path, file);
+        let text = format!("umask {umask}; cd {data_dir} && {command}");
         Ok(Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref())
             .args(["-c".to_owned(), text])
             .reported_as(CommandKind::Other, "archive_command"))

@@ -17,8 +17,10 @@ use surus_pure::config::value::tool_options::REWIND_FORBIDDEN;
 use surus_pure::keepalive::USER_TIMEOUT;
 use surus_pure::postgres::format::rewind_progress;
 use surus_pure::postgres::guc::session_options::{NO_IDLE_TIMEOUT, tool_options};
+use surus_pure::postgres::guc::settings::quoted;
 use surus_pure::postgres::version::Feature;
 use surus_pure::postgres::wal::local::has_interrupted_crash_recovery;
+use surus_pure::postgres::wal::without_restartpoint;
 use surus_pure::problem::{Problem, problem};
 
 /// Part of the line that pg_rewind prints just before it changes the first file.
@@ -55,6 +57,8 @@ impl Server {
         let uses_syncfs = syncfs_reports_errors();
         let mut program = self
             .tool("pg_rewind")
+            // restore_command may have relative paths.
+            .current_dir(&self.data_dir)
             .arg(format!("--target-pgdata={}", self.data_dir.display()))
             .arg(format!("--source-server={}", from.conninfo))
             .arg("--progress")
@@ -196,10 +200,14 @@ impl Server {
         if !named && self.conf().conf_argument().is_some() {
             return Ok(Vec::new());
         }
-        if self.restore_command_in_files().await?.is_none() {
-            return Ok(Vec::new());
+        let Some(command) = self.restore_command_in_files().await? else { return Ok(Vec::new()) };
+        let (file, usable) = (self.conf().conf_file(), without_restartpoint(&command));
+        if usable != command {
+            // pg_rewind rejects `%r`. The next start writes this file again.
+            let text = self.files().read(&file)?.unwrap_or_default();
+            let text = format!("{text}\nrestore_command = {}\n", quoted(&usable));
+            self.files().write_through_symlink(&file, &text)?;
         }
-        let file = self.conf().conf_file();
         let own_file = named.then(|| format!("--config-file={}", file.display()));
         Ok(std::iter::once(String::from("--restore-target-wal")).chain(own_file).collect())
     }
