@@ -139,6 +139,8 @@ pub enum Task {
     DemoteCluster(DemoteCluster),
     /// Forget another site that this cluster has learned
     ForgetPeer(ForgetPeer),
+    /// Record the primary's sort order of text as the cluster's, after REINDEX
+    RecordSortOrder(Cluster),
     /// Show Raft voters and failure tolerance; add members, change their voting role or remove lost
     /// members
     Members(Members),

@@ -13,6 +13,7 @@ pub(crate) mod prompt;
 pub(crate) mod render;
 mod schedule_time;
 mod select;
+mod sort_order;
 mod steps;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -152,6 +153,7 @@ fn perform(arguments: &Arguments) -> Outcome {
         Task::PromoteCluster(task) => command::standby_cluster::promote(&client, task),
         Task::DemoteCluster(task) => command::standby_cluster::demote(&client, task),
         Task::ForgetPeer(task) => command::standby_cluster::forget_peer(&client, task),
+        Task::RecordSortOrder(task) => sort_order::record(&client, task),
         Task::Members(task) => command::members::list::members(&client, task),
         Task::Arbiter(task) => command::members::list::arbiter(&client, task),
         Task::Token(task) => command::tokens::token(&client, task),

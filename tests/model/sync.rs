@@ -350,6 +350,7 @@ impl SyncModel {
             led_on: None,
             wanted: None,
             forced: false,
+            is_scheduled: false,
             leader_runs: false,
         };
         (0..2).filter(|at| eligible(&election, &all, &all[at + 1]).is_ok()).collect()

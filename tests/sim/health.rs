@@ -107,3 +107,9 @@ fn idle_primary_stays_after_a_harmless_error() {
         assert_eq!(outcome(&mut world, primary), (None, false), "{ailment:?}");
     }
 }
+
+#[test]
+fn scenario_files_with_another_sort_order_meet_their_expectations() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/scenario/sort_order");
+    crate::long_steps::run_scenarios(folder);
+}

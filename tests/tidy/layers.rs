@@ -141,6 +141,7 @@ const POSTGRES: Rows = &[
 const NODE: Rows = &[
     ("standby_cluster", "source"),
     ("health", "source"),
+    ("health/monitor/sort_order", "source standby_cluster/remote_choice"),
     ("provision", "source standby_cluster archive health/second_primary"),
     ("logins", "source"),
     ("diagnostics", "source logins health maintenance provision standby_cluster/settings"),

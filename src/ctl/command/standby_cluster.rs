@@ -55,6 +55,7 @@ pub fn promote(client: &Client, task: &PromoteCluster) -> Outcome {
     if let Some(found) = diagnosis.filter(|it| it.cause == Cause::Diverged) {
         line(&format!("Warning: {}", loss_warning(&now.name, &found.description)));
     }
+    crate::ctl::sort_order::confirm(&body, Some(&now.name), task.force)?;
     if task.even_if_remote_writes {
         line("This promotion does not stop the other site, so both can accept writes.");
     }

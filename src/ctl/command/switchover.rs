@@ -9,7 +9,7 @@ use crate::ctl::render::failover_steps::Steps;
 use crate::ctl::render::table::{self, line};
 use crate::ctl::schedule_time;
 use crate::ctl::select::{self, Member};
-use crate::ctl::{Outcome, Stop, prompt, steps, unlogged};
+use crate::ctl::{Outcome, Stop, prompt, sort_order, steps, unlogged};
 use surus_pure::api::bodies::cluster::{Cluster, Lag};
 use surus_pure::api::bodies::unlogged::UnloggedTables;
 use surus_pure::cluster::progress::Step;
@@ -26,7 +26,8 @@ struct SwitchRequest {
     scheduled_at: Option<String>,
     /// Whether an already scheduled switchover may be replaced.
     replace: bool,
-    /// Whether to proceed even if consumers of logical slots would lose their position.
+    /// Whether to proceed even if consumers of logical slots would lose their position, or if the
+    /// candidate sorts text differently.
     force: bool,
     only_if_drained: bool,
     /// The leader that the operator has confirmed to be down.
@@ -66,12 +67,15 @@ pub fn switchover(client: &Client, task: &Switchover) -> Outcome {
     print_consequences(client, &body, leader, at.is_some());
     let candidates = in_site(&all, task.site.as_deref());
     let lost = slot_loss_warning(&body, &candidates, candidate.as_deref());
-    let force = task.force || lost.is_some();
+    let named_now = candidate.as_deref().filter(|_| at.is_none());
+    let other_order = sort_order::confirm(&body, named_now, task.force)?;
+    let force = task.force || lost.is_some() || other_order.is_some();
     lost.iter().filter(|_| task.force).for_each(|text| line(text));
     if !task.force {
         print_findings(
             client,
             &dry_run_path(task, Some(&named), candidate.as_deref(), at.as_deref()),
+            other_order.as_deref(),
         );
         // Print a notice, not another prompt, because scripts answer patronictl's prompts in order.
         lost.iter().for_each(|text| line(text));
@@ -162,14 +166,14 @@ fn dry_run_path(
 }
 
 /// Prints the errors and warnings of a dry run. The daemon repeats the checks when it receives
-/// the request, so a failure to get them is ignored.
-fn print_findings(client: &Client, path: &str) {
+/// the request, so a failure to get them is ignored. A warning that was `shown` is not repeated.
+fn print_findings(client: &Client, path: &str, shown: Option<&str>) {
     let Ok(mut body) = why::fetch::<Value>(client, path, "switchover") else { return };
     let report = body.get_mut("preflight").map(|it| Report::deserialize(&it.take()));
     let findings = report.and_then(Result::ok).map(|it| it.lines()).unwrap_or_default();
     findings.iter().for_each(|text| line(text));
     let warnings = body["warnings"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let warnings = warnings.filter(|text| *text != UnloggedTables::WARNING);
+    let warnings = warnings.filter(|text| *text != UnloggedTables::WARNING && Some(*text) != shown);
     let warnings = warnings.map(|text| format!("warning: {text}"));
     warnings.filter(|text| !findings.contains(text)).for_each(|text| line(&text));
 }
@@ -227,6 +231,7 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
     }
     let candidate = candidate(&scope, &offered, leader, &task.candidate, task.force)?;
     let candidate = candidate.ok_or("Failover could be performed only to a specific candidate")?;
+    let force = sort_order::confirm(&body, Some(&candidate), task.force)?.is_some();
     if !task.force {
         if is_asynchronous(client, &body, &candidate) {
             let question =
@@ -246,6 +251,7 @@ pub fn failover(client: &Client, task: &Failover) -> Outcome {
     let request = SwitchRequest {
         action: "failover",
         candidate: Some(candidate),
+        force,
         leader_is_down: task.leader_is_down.clone(),
         ..SwitchRequest::default()
     };

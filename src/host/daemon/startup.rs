@@ -111,6 +111,7 @@ pub async fn build(config: Config) -> Result<Built, Problem> {
         copying: RefCell::default(),
         tried_methods: RefCell::new(TriedMethods::load(&state_dir)),
         sync_names: RefCell::default(),
+        sort_order: RefCell::default(),
         tls: RefCell::default(),
         machines: RefCell::default(),
         flows: RefCell::default(),

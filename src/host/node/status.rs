@@ -186,6 +186,7 @@ impl NodeContext {
     /// Adds the activities, the waits and the errors to a report.
     fn finish_report(&self, facts: &mut Facts, seen: &mut LocalState) {
         add_activities(facts, seen);
+        self.sort_order.borrow().add_to(facts);
         facts.tls = self.tls_facts();
         if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
             facts.reloads = Some(seen.reloads);

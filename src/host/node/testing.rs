@@ -109,6 +109,7 @@ impl FakeNode {
             copying: RefCell::default(),
             tried_methods: RefCell::new(TriedMethods::load(root)),
             sync_names: RefCell::default(),
+            sort_order: RefCell::default(),
             tls: RefCell::default(),
             machines: RefCell::default(),
             flows: RefCell::default(),

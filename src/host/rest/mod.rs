@@ -267,6 +267,7 @@ async fn dispatch_change(
         ("POST", "leader-is-down") => routes::admin::leader_is_down(handle, body).await,
         ("POST", "promote-cluster") => routes::admin::promote_cluster(handle, body).await,
         ("POST", "forget-peer") => routes::admin::forget_peer(handle, body).await,
+        ("POST", "record-sort-order") => body.none(routes::admin::record_sort_order(handle)).await,
         ("POST", "check-demotion") => routes::demotion::check(handle, body).await,
         ("POST", "failsafe") => routes::failsafe::promise(handle, body).await,
         _ => Reply::text(202, "shutdown scheduled"),

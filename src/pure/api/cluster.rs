@@ -291,6 +291,7 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
     let Some(heard) = snapshot.view.facts.get(&id) else { return recorded };
     let (facts, is_own) = (&heard.facts, id == snapshot.view.own_id);
     let not_ready = slots_not_ready(snapshot, id, facts);
+    let differing = snapshot.view.cluster.differing_collations(facts);
     MemberDetails {
         heard_s_ago: Some(if is_own {
             0
@@ -307,6 +308,7 @@ fn details(snapshot: &Snapshot, id: RaftId, member: &Member) -> MemberDetails {
         logical_slots_not_ready: not_ready.len(),
         slots_need_restart: (!not_ready.is_empty()).then(|| slots_for_restart(snapshot, facts)),
         slots_without_copy: not_ready,
+        differing_collations: Vec::from_iter(differing.into_iter().map(String::from)),
         recovery: facts.recovery.as_ref().map(|recovery| recovery.text()),
         build: facts.build.as_deref().cloned(),
         step: facts.step.filter(|_| snapshot.heard(id).is_some()),

@@ -43,7 +43,7 @@ fn condition(snapshot: &Snapshot, path: &str, query: &Query) -> (bool, bool) {
     let healthy = if has("replica") {
         is_replica(snapshot, query)
     } else if has("read-only") && !has("sync") && !has("quorum") {
-        leads(snapshot) || is_replica(snapshot, query)
+        reads_as_leader(snapshot) || is_replica(snapshot, query)
     } else if has("health") {
         snapshot.state_text() == "running"
     } else {
@@ -63,9 +63,9 @@ fn exact(snapshot: &Snapshot, path: &str, query: &Query) -> bool {
         "/quorum" => with(Some(SyncDuty::Quorum)),
         "/async" | "/asynchronous" => with(None),
         "/read-only-sync" | "/read-only-synchronous" => {
-            leads(snapshot) || with(Some(SyncDuty::Sync))
+            reads_as_leader(snapshot) || with(Some(SyncDuty::Sync))
         }
-        "/read-only-quorum" => leads(snapshot) || with(Some(SyncDuty::Quorum)),
+        "/read-only-quorum" => reads_as_leader(snapshot) || with(Some(SyncDuty::Quorum)),
         _ => false,
     }
 }
@@ -80,8 +80,8 @@ fn is_standby_leader(snapshot: &Snapshot) -> bool {
     snapshot.lease() && snapshot.in_standby_cluster() && role && !is_stopping
 }
 
-fn leads(snapshot: &Snapshot) -> bool {
-    is_primary(snapshot) || is_standby_leader(snapshot)
+fn reads_as_leader(snapshot: &Snapshot) -> bool {
+    (is_primary(snapshot) || is_standby_leader(snapshot)) && !snapshot.has_unusable_indexes()
 }
 
 fn is_replica(snapshot: &Snapshot, query: &Query) -> bool {
@@ -91,6 +91,7 @@ fn is_replica(snapshot: &Snapshot, query: &Query) -> bool {
         && !leads_standby_cluster
         && !snapshot.facts().is_some_and(|facts| facts.tags.noloadbalance())
         && !snapshot.is_draining()
+        && !snapshot.has_unusable_indexes()
         && !is_lagging(snapshot, query)
         && replication_state_matches(snapshot, query)
 }

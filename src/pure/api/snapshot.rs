@@ -147,6 +147,11 @@ impl<'a> Snapshot<'a> {
             || self.facts().is_some_and(|facts| is_unfit(facts, cluster))
     }
 
+    /// Returns true if queries on this member could miss rows because of its sort order.
+    pub(crate) fn has_unusable_indexes(&self) -> bool {
+        self.facts().is_some_and(|facts| self.view.cluster.has_unusable_indexes(facts))
+    }
+
     /// Returns why a cutover keeps this member from leading, as a phrase that follows its name.
     pub(crate) fn cutover_obstacle(&self, name: &str) -> Option<&'static str> {
         match self.id_of(name).and_then(|id| self.heard(id)) {

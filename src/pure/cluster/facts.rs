@@ -24,6 +24,7 @@ use super::encryption::TlsFacts;
 use super::failover::last_leader::LastLeader;
 use super::progress::StepReport;
 use super::slots::retention::Space;
+use super::sort_order::OrderReport;
 use super::state::CopyId;
 use super::{Millis, RaftId};
 use crate::config::Tags;
@@ -242,6 +243,10 @@ pub struct Facts {
     /// The member's part in the TLS that Surus enables for PostgreSQL.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<Box<TlsFacts>>,
+    /// How the running server sorts text. `None` if that is unknown, or if no collation in use
+    /// depends on the host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sort_order: Option<Box<OrderReport>>,
     /// The facts that the consensus adds. Their keys are at the top level of the JSON object.
     #[serde(flatten)]
     pub derived: Derived,

@@ -13,6 +13,7 @@ pub mod rollout;
 mod safe_defaults;
 mod sites;
 pub mod slots;
+pub mod sort_order;
 pub mod standby_cluster;
 pub mod state;
 pub mod stop;

@@ -11,6 +11,7 @@ use super::failover::phases::LeaderChange;
 use super::failover::timelines::Timelines;
 use super::membership::node_key::NodeKey;
 use super::membership::tokens::IssuedToken;
+use super::sort_order::RecordedOrder;
 use super::standby_cluster::handover::Token;
 use crate::config::SafeDefaults;
 use crate::postgres::wal::lsn::Lsn;
@@ -137,6 +138,9 @@ pub struct ClusterState {
     pub peers: Option<Box<Peers>>,
     /// The defaults of the replication mode. `None` until every member runs 0.11.0.
     pub safe_defaults: Option<SafeDefaults>,
+    /// The order in which the indexes were built. `None` until a collation that depends on the host
+    /// is in use.
+    pub sort_order: Option<Shared<RecordedOrder>>,
 }
 
 /// A pause. It lasts from the configuration change that requested it until the holder's guard has a

@@ -177,8 +177,8 @@ impl<'a> SyncInputs<'a> {
     fn next_step_for_all(&self) -> Option<SyncStep> {
         let known: BTreeSet<String> =
             self.logged().into_iter().flat_map(|sync| sync.sync_standby.clone()).collect();
-        let mut wanted =
-            self.choose(able(self.leader, self.dynamic, self.sql, self.members), false);
+        let mut wanted = self
+            .choose(able(self.leader, (self.cluster, self.dynamic), self.sql, self.members), false);
         wanted.retain(|name| !known.contains(name) || self.has_recorded_copy(name));
         wanted.retain(|name| self.may_stay(name));
         // A standby that is about to stop, or is far behind, stays until its replacement may lead.

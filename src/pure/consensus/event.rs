@@ -197,6 +197,7 @@ impl fmt::Display for Summary<'_> {
             }
             DateEvents { at } => write!(f, "membership changed at {at}"),
             SetDefaults { defaults } => write!(f, "unless they are set, {defaults}"),
+            SetSortOrder { order, .. } => order.fmt(f),
             Rollout { change } => write!(f, "rolling restart: {change}"),
             Cutover(change) => write!(f, "cutover: {change}"),
             Peers(change) => change.fmt(f),

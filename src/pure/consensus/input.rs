@@ -127,6 +127,8 @@ impl Consensus {
         }
         facts.derived = self.derive(&facts);
         facts.remarks.extend(self.requests.refusal());
+        let sort_order = self.cluster().sort_order_notice(&facts);
+        facts.remarks.extend(sort_order);
         // The leader must learn of a stop before PostgreSQL stops, to replace a synchronous standby.
         let is_leaving = facts.leaving || self.requests.is_leaving();
         let own = self.gossip.describe(&context_of!(self), facts, is_leaving);

@@ -142,6 +142,9 @@ impl Membership {
         if let Some(defaults) = ctx.cluster.defaults_to_record(ctx.voters_max(), leader).or(tls) {
             tools.raft.put(ctx, Command::SetDefaults { defaults });
         }
+        if let Some(command) = leader.and_then(|it| ctx.cluster.sort_order_to_record(it)) {
+            tools.raft.put(ctx, command);
+        }
         if tools.raft.is_busy()
             || carry_out_removal(ctx, tools.raft, tools.gossip, tools.out)
             || remove_replaced_member(ctx, tools)

@@ -1,5 +1,6 @@
 //! Findings about the whole cluster. Mutually reachable members report the same findings.
 pub(super) mod cutover;
+pub(super) mod sort_order;
 
 use std::collections::BTreeSet;
 

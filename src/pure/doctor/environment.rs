@@ -5,7 +5,7 @@ use super::{Finding, HostFacts, Severity, warning};
 use crate::api::snapshot::Snapshot;
 
 pub fn findings(snapshot: &Snapshot, host: &HostFacts) -> Vec<Finding> {
-    let found = [managers(host), start_conf(host), collations(host), overridden(host)];
+    let found = [managers(host), start_conf(host), collations(snapshot, host), overridden(host)];
     found.into_iter().chain([root(host), raft_disk(snapshot, host)]).flatten().collect()
 }
 
@@ -29,17 +29,24 @@ fn start_conf(host: &HostFacts) -> Option<Finding> {
     Some(warning("starts_at_boot", text, format!("write `manual` to {file}")))
 }
 
-/// Reports a collation version mismatch. PostgreSQL detects it only when a client connects to the
-/// database, and still serves queries.
-fn collations(host: &HostFacts) -> Option<Finding> {
-    let names = host.other_collations.as_ref()?;
-    let text = format!(
-        "the collation version of this host differs from the one used to create {names}: indexes \
-         on text columns may miss rows on this member"
-    );
-    let remedy = "use the same version of the C library or ICU on all hosts; then run `REINDEX DATABASE \
-         NAME` and `ALTER DATABASE NAME REFRESH COLLATION VERSION` on the leader";
-    Some(warning("collations", text, remedy))
+/// Reports a collation version mismatch. A recorded order replaces this check, except for indexes
+/// that are older than the record, as in adopted or restored data.
+fn collations(snapshot: &Snapshot, host: &HostFacts) -> Option<Finding> {
+    let cluster = &snapshot.view.cluster;
+    let differs = snapshot.facts().is_some_and(|facts| cluster.sorts_differently(facts));
+    let names = host.other_collations.as_ref().filter(|_| !differs)?;
+    let text =
+        format!("the collation version of this host differs from the one used to create {names}");
+    if cluster.sort_order.is_none() {
+        let remedy = "use the same version of the C library or ICU on all hosts; then run `REINDEX \
+             DATABASE NAME` and `ALTER DATABASE NAME REFRESH COLLATION VERSION` on the leader";
+        let text = format!("{text}: indexes on text columns may miss rows on this member");
+        return Some(warning("collations", text, remedy));
+    }
+    let remedy = "if the data came from another operating system, rebuild its indexes; `ALTER \
+         DATABASE NAME REFRESH COLLATION VERSION` on the leader ends PostgreSQL's warnings";
+    let text = format!("{text}, but the member shows no difference from the recorded sort order");
+    Some(Finding::new(Severity::Info, "collations", text, remedy))
 }
 
 fn overridden(host: &HostFacts) -> Option<Finding> {

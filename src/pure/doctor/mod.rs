@@ -128,6 +128,7 @@ pub fn findings(
 pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut found = cluster::findings(snapshot);
     found.extend(member::findings(snapshot));
+    found.extend(cluster::sort_order::findings(snapshot));
     found.extend(remote::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(logical_slots::left_behind(snapshot));

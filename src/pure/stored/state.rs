@@ -17,6 +17,7 @@ use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::membership::tokens::IssuedToken;
+use crate::cluster::sort_order::RecordedOrder;
 use crate::cluster::standby_cluster::handover::Token;
 use crate::cluster::state::events::Event;
 use crate::cluster::state::lease_end::LeaseEnd;
@@ -141,6 +142,8 @@ encoding! {
         safe_defaults: Option<SafeDefaults>,
         #[serde(default, skip_serializing_if = "is_default")]
         peers: Option<Box<Peers>>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        sort_order: Option<Shared<RecordedOrder>>,
     }
 }
 

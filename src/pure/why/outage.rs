@@ -14,6 +14,7 @@ use crate::cluster::RaftId;
 use crate::cluster::facts::candidacy::is_deadlocked;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::failover::eligibility::{Candidate, Ineligible};
+use crate::cluster::sort_order::REBUILD;
 use crate::cluster::standby_cluster::peer::{demotion_command, section_for};
 use crate::cluster::state::peers::Takeover;
 use crate::cluster::state::{ClusterState, Decision};
@@ -299,6 +300,9 @@ fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> Str
             }
             Ineligible::NotHeard | Ineligible::Leaving => format!("start {name}"),
             Ineligible::Nofailover => format!("remove the nofailover tag of {name}"),
+            Ineligible::SortsDifferently => {
+                format!("restore the C library, the locales or ICU that {name} had")
+            }
             Ineligible::DiskHangs => format!("free or repair the disk of {name}"),
             Ineligible::WatchdogUnusable => format!("fix the watchdog of {name}"),
             Ineligible::PrePromoteFailed { .. } => format!("fix pre_promote on {name}"),
@@ -310,7 +314,13 @@ fn remedy(snapshot: &Snapshot, contest: &Contest, forced: Option<String>) -> Str
             _ => return None,
         })
     };
+    let best =
+        contest.candidates.iter().find(|it| contest.best_on_request() == Some(&it.member.name));
+    let must_reindex = best.and_then(|it| it.fresh).is_some_and(|it| cluster.sorts_differently(it));
     let last = match forced {
+        Some(command) if must_reindex => {
+            vec![format!("accept any loss and the new sort order: {command}, {REBUILD}")]
+        }
         Some(command) => vec![format!("accept the loss: {command}")],
         None => advice::without_candidate(snapshot),
     };

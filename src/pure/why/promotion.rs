@@ -18,6 +18,7 @@ use crate::cluster::failover::rank::furthest;
 use crate::cluster::failover::readiness::reported_obstacle;
 use crate::cluster::failover::timelines::Timelines;
 use crate::cluster::slots::watch::stranded_clients;
+use crate::cluster::sort_order::promotion_warning;
 use crate::cluster::standby_cluster::handover::LACKS_HANDOVER;
 use crate::cluster::state::{FailoverRequest, MemberVerdict};
 use crate::postgres::wal::lsn::Lsn;
@@ -136,6 +137,7 @@ impl<'a> Contest<'a> {
             led_on,
             wanted,
             forced: wanted.is_some(),
+            is_scheduled: false,
             leader_runs: false,
         }
     }
@@ -190,7 +192,9 @@ impl<'a> Contest<'a> {
             let name = candidate.member.name.as_str();
             let election = self.election(candidate, Some(name));
             let has_history = !must_be_named(candidate.fresh?, election.cluster);
-            Some(((has_history, eligible(&election, &self.candidates, candidate).ok()?), name))
+            let sorts_alike = !election.cluster.sorts_differently(candidate.fresh?);
+            let position = eligible(&election, &self.candidates, candidate).ok()?;
+            Some(((has_history, position, sorts_alike), name))
         });
         named.max_by_key(|(position, _)| *position).map(|(_, name)| name)
     }
@@ -351,6 +355,9 @@ pub fn dry_run(snapshot: &Snapshot, body: &Map<String, Value>, now_epoch_s: u64)
     let mut warnings = Vec::from_iter(delayed.and_then(|name| delay(snapshot, name)));
     if let Some(facts) = candidate.as_deref().and_then(|name| facts_of(snapshot, name)) {
         warnings.extend(facts.slot_gaps.iter().map(|it| it.warning(&facts.name)));
+        let collations = snapshot.view.cluster.differing_collations(facts).join(", ");
+        warnings
+            .extend((!collations.is_empty()).then(|| promotion_warning(&facts.name, &collations)));
     }
     if snapshot.leader_facts().is_some_and(|facts| facts.has_unlogged_rows()) {
         warnings.push(UnloggedTables::WARNING.into());

@@ -20,6 +20,7 @@ pub mod per_event;
 pub mod periodic;
 pub mod safety;
 pub(crate) mod slot_release;
+mod sort_order;
 pub mod steady_state;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,8 +38,8 @@ use surus_pure::consensus::lease::Promise;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// The violated rule: `P1` to `P12`, an invariant (`I-PA`, `I-QC`, `I-FS`, `I-SL`, `I-SW`,
-    /// `I-WD`, `I-ROL`, `I-AR`), a rule of the specification (`HA-4`), a scenario expectation or
-    /// an assertion.
+    /// `I-WD`, `I-ROL`, `I-AR`, `I-SO`), a rule of the specification (`HA-4`), a scenario
+    /// expectation or an assertion.
     pub promise: &'static str,
     pub what: String,
 }
@@ -82,6 +83,10 @@ pub struct Checks {
     pub failovers: BTreeSet<(u64, String)>,
     /// Failovers to a named member requested while a lease was held, as (epoch, name).
     pub(crate) requested_failovers: BTreeSet<(u64, String)>,
+    /// The nodes that the operator has named in an immediate switchover or failover.
+    pub(crate) confirmed: BTreeSet<usize>,
+    /// The version of the C library with which the indexes were built.
+    pub(crate) index_library: u32,
     /// The bytes of WAL that the last chosen leader may lack, as configured at its grant.
     pub lag_max: u64,
     /// Commits that were lost in asynchronous failovers.

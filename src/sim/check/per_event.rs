@@ -4,7 +4,7 @@ use super::safety::{
     durability, leader_completeness, patience, rollout, second_primary, single_bootstrap,
     single_writer, state_agreement, watchdog_reset,
 };
-use super::{Violation, operator_overrides};
+use super::{Violation, operator_overrides, sort_order};
 use crate::check::safety::{cutover, loss_bounds};
 use crate::engine::world::{World, newest};
 use crate::model::host::Host;
@@ -87,6 +87,8 @@ fn watch_log(world: &mut World) {
         world.checks.record("P1", finding);
         let finding = watchdog_reset::granted(world, &lease).filter(|_| !in_failsafe);
         world.checks.record("I-WD", finding);
+        let finding = sort_order::granted(world, &state);
+        world.checks.record("I-SO", finding);
         if is_manual_failover(world, &state) {
             operator_overrides::unprotect_missing_commits(
                 world,

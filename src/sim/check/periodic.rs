@@ -1,12 +1,12 @@
 //! Time-dependent checks, which run ten times per second. They detect conditions that last too long
 //! and changes that have no cause.
-use super::active_faults;
 use super::liveness::{
     absent_standby, bounded_cost, commit_progress, idle_log, lease_grant, long_steps, poolers,
     quiescence, restore, second_site, silent_standby, successor, votes, write_pause,
 };
 use super::safety::durability::first_commit;
 use super::safety::{health_checks, patience};
+use super::{active_faults, sort_order};
 use crate::engine::world::World;
 
 pub fn check(world: &mut World) {
@@ -33,6 +33,8 @@ pub fn check(world: &mut World) {
     world.checks.record("P1", finding);
     let finding = health_checks::fails_health_check(world);
     world.checks.record("P7", finding);
+    let finding = sort_order::serves_reads(world);
+    world.checks.record("I-SO", finding);
     let finding = lease_grant::grant_is_overdue(world);
     world.checks.record("P7", finding);
     let finding = commit_progress::stuck_commit(world).or(write_pause::needless_wait(world));

@@ -3,6 +3,7 @@ use crate::engine::context::Context;
 use crate::model::daemon::Daemon;
 use crate::model::host::Host;
 use crate::model::remote_site::RemoteSite;
+use crate::model::sort_order;
 use crate::postgres::archive_recovery;
 use crate::postgres::recovery::Blocker;
 use crate::postgres::wal::lsn_of;
@@ -47,6 +48,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         postmaster_alive: postgres.runs(),
         data: postgres.data_directory(),
         copy: postgres.cluster().map_or(0, |cluster| cluster.copy),
+        sort_order: sql.as_ref().and_then(|_| sort_order::report(host, &ctx.plan)).map(Box::new),
         sql,
         sql_failure: (host.query_fails && postgres.responds()).then(SqlFailure::default),
         pooler: host.daemon.as_ref().and_then(|daemon| daemon.pooler_facts.published()),

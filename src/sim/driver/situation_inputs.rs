@@ -10,6 +10,7 @@ use surus_pure::cluster::facts::contradiction::Contradictions;
 use surus_pure::cluster::facts::slot_gap::SlotGap;
 use surus_pure::cluster::facts::{BuildProgress, Facts, Phase, RemoteFacts};
 use surus_pure::cluster::progress::Step;
+use surus_pure::cluster::sort_order::OrderReport;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::config::Tags;
 use surus_pure::node::situation::{Requests, Situation};
@@ -77,6 +78,7 @@ struct RelevantFacts<'a> {
     tags: &'a Tags,
     contradictions: &'a Contradictions,
     slot_gaps: &'a [SlotGap],
+    sort_order: Option<&'a OrderReport>,
     step: Option<Step>,
     build: Option<&'a BuildProgress>,
     remote: Option<&'a RemoteFacts>,
@@ -115,6 +117,7 @@ impl RelevantFacts<'_> {
             tags: &facts.tags,
             contradictions: &facts.contradictions,
             slot_gaps: &facts.slot_gaps,
+            sort_order: facts.sort_order.as_deref(),
             step: facts.step.map(|it| it.step),
             build: facts.build.as_deref(),
             remote: facts.remote.as_deref(),

@@ -178,6 +178,12 @@ pub enum Fault {
     ///
     /// Only scenario files use this fault.
     ExceedLimits { target: Target },
+    /// The host gets the next version of the C library, which sorts text differently.
+    ///
+    /// Only scenario files use this fault and the following one.
+    UpgradeLibrary { target: Target },
+    /// The operator rebuilds the indexes on the primary, and records its sort order.
+    Reindex,
     /// All hosts in the target's site lose power.
     ///
     /// Generated only for a cluster with sites.

@@ -68,6 +68,8 @@ impl Fault {
             Fault::CancelBuild { target } => format!("cancels the replica build on {target}"),
             Fault::Restart { target } => format!("restarts PostgreSQL on {target}"),
             Fault::RollingRestart { .. } => "starts or continues a rolling restart".into(),
+            Fault::UpgradeLibrary { target } => format!("upgrades the C library of {target}"),
+            Fault::Reindex => "rebuilds the indexes and records the sort order".into(),
             Fault::CancelRollingRestart => "cancels the rolling restart".into(),
             Fault::RemoveAlive { target, .. } => format!("removes {target} while it is running"),
             Fault::MoveNode { target } => {

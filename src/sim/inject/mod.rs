@@ -11,6 +11,7 @@ mod resume;
 pub(crate) mod revert;
 mod rollout;
 pub mod sites;
+mod sort_order;
 pub(crate) mod steps;
 
 use super::engine::context::NO_NODE;
@@ -84,6 +85,7 @@ fn dispatch(world: &mut World, fault: Fault) {
         | Fault::ComesLate { .. }
         | Fault::RemoveAlive { .. }
         | Fault::MoveNode { .. }
+        | Fault::UpgradeLibrary { .. }
         | Fault::LoseSite { .. }
         | Fault::SwitchToSite { .. }
         | Fault::MemberMoved { .. } => inject_host(world, fault),
@@ -112,6 +114,7 @@ fn dispatch(world: &mut World, fault: Fault) {
         | Fault::CancelBuild { .. }
         | Fault::RollingRestart { .. }
         | Fault::CancelRollingRestart
+        | Fault::Reindex
         | Fault::Restart { .. } => operate(world, fault),
     }
 }
@@ -273,6 +276,10 @@ fn inject_host(world: &mut World, fault: Fault) {
         Fault::SwitchToSite { target } => {
             local_sites::switch_to(world, resolve_target(world, target))
         }
+        Fault::UpgradeLibrary { target } => {
+            let node = resolve_target(world, target);
+            world.hosts[node].library += 1;
+        }
         Fault::MemberMoved { node } => members::announce_address(world, node),
         _ => {}
     }
@@ -346,6 +353,7 @@ fn operate(world: &mut World, fault: Fault) {
             rollout::start(world, in_place, switch_back)
         }
         Fault::CancelRollingRestart => rollout::cancel(world),
+        Fault::Reindex => sort_order::reindex(world),
         Fault::CancelBuild { target } => {
             let node = resolve_target(world, target);
             let builds =
@@ -365,6 +373,7 @@ pub fn heal(world: &mut World) {
     world.checks.costs.restart(world.ctx.now);
     world.network.heal();
     sites::hand_over(world);
+    sort_order::heal(world);
     operator::schedule_check(&mut world.ctx);
     for node in 0..world.hosts.len() {
         operator::tag(world, node, Tag::Nothing);

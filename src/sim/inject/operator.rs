@@ -61,6 +61,7 @@ pub fn request_leader(world: &mut World, to: usize, failover: bool, in_ms: Milli
     let later = in_ms > 0 && leader.is_some();
     let scheduled_at = later.then(|| wall_clock(world.ctx.now + in_ms).to_string());
     world.remote.handover.has_later_failover |= leader.is_none();
+    world.checks.confirmed.extend((!later).then_some(to));
     let request = FailoverRequest { leader, candidate, scheduled_at };
     propose(world, asked, Command::SetFailover { request });
 }

@@ -107,6 +107,8 @@ pub struct Host {
     /// Whether the monitoring query fails although PostgreSQL serves its clients.
     pub(crate) query_fails: bool,
     pub(crate) ailment: Option<Ailment>,
+    /// The version of the C library. Each version has another sort order.
+    pub(crate) library: u32,
     /// The number of upcoming operations that will fail immediately.
     pub operations_to_fail: u64,
     /// The real time in ms until which a step that has failed by injection may fail again.
@@ -176,6 +178,7 @@ impl Host {
             end_command_hangs_until: 0,
             query_fails: false,
             ailment: None,
+            library: 0,
             operations_to_fail: 0,
             step_fails_until: 0,
             operations_to_hang: 0,

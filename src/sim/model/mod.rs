@@ -18,6 +18,7 @@ pub(crate) mod power_loss;
 pub(crate) mod remote_hosts;
 pub mod remote_site;
 pub(crate) mod retention;
+pub(crate) mod sort_order;
 pub(crate) mod stalls;
 pub(crate) mod step_fault;
 pub(crate) mod wal_files;

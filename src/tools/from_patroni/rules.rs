@@ -85,6 +85,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.extend(scheduled_actions(patroni));
     findings.extend(timings(&patroni.config));
     findings.extend(timeline_check(&patroni.config));
+    findings.push(sort_order());
     findings.extend(undeclared_slots(&patroni.config));
     findings.extend(replication_mode(&patroni.config));
     findings.extend(rest_access(&config.restapi));
@@ -263,6 +264,12 @@ fn timeline_check(live: &Value) -> Option<Finding> {
     let text = "check_timeline is not set, so it changes from Patroni's default of false to true; a \
                 member that has missed a timeline is then not promoted automatically";
     live["check_timeline"].is_null().then(|| Note(text.into()))
+}
+
+fn sort_order() -> Finding {
+    let text = "a member whose operating system sorts text differently from the primary's is not \
+                promoted automatically, and fails its read checks";
+    Note(text.into())
 }
 
 fn undeclared_slots(live: &Value) -> Option<Finding> {

@@ -10,6 +10,7 @@ pub(crate) mod partition;
 mod serving;
 pub(crate) mod silent_hosts;
 mod sites;
+mod sort_order;
 pub(crate) mod suspension;
 pub(crate) mod switchover;
 mod trouble;

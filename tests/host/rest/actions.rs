@@ -355,6 +355,7 @@ fn arbiter_chooses_pg1(node: &Node, request: &FailoverRequest) -> bool {
         led_on: Some(1),
         wanted: Some("pg1"),
         forced: request.leader.is_none(),
+        is_scheduled: false,
         leader_runs: false,
     };
     rank(&election, &candidates, None).0.is_some()

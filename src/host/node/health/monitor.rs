@@ -4,6 +4,7 @@ mod held_wal;
 mod pending_restart;
 mod postmaster;
 pub(crate) mod replay_timeline;
+mod sort_order;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -98,6 +99,7 @@ async fn poll_for(context: &Rc<NodeContext>, rounds: &BTreeSet<u64>) {
         let number = context.seen.borrow_mut().server.looks.begin();
         let mut result = query(context).await;
         if let Ok(sql) = &mut result {
+            sort_order::review(context, sql).await;
             held_wal::add_unreplayed_wal(context, sql).await;
             correct_timeline(context, sql).await;
             sql.beside_on = second_primary::second_primary_timeline(context).await;

@@ -22,6 +22,7 @@ use crate::guard::deadline::SharedDeadline;
 use crate::node::state::failures::moment;
 use crate::node::state::local::{CopyOutput, LocalState};
 use crate::node::state::method_history::TriedMethods;
+use crate::node::state::sort_order::SortOrder;
 use crate::node::state::tls::TlsState;
 use crate::os::clock;
 use crate::os::rng::random_id;
@@ -75,6 +76,7 @@ pub struct NodeContext {
     pub sync_names: RefCell<Option<String>>,
     /// The generated certificate, and those of the other members.
     pub tls: RefCell<TlsState>,
+    pub sort_order: RefCell<SortOrder>,
     /// Views of the running flows for the REST API, keyed by chart ID.
     pub machines: RefCell<BTreeMap<String, PublishedMachine>>,
     /// State and knowledge of the running flows.

@@ -8,4 +8,5 @@ pub mod local;
 pub mod method_history;
 pub mod notices;
 pub mod scheduled_restart;
+pub mod sort_order;
 pub mod tls;

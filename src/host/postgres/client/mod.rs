@@ -1,6 +1,7 @@
 //! SQL connections to PostgreSQL, and the libpq files that they use.
 pub(crate) mod bytes;
 pub(crate) mod catalog;
+pub(crate) mod collations;
 pub mod connect;
 pub mod error;
 pub(crate) mod hba_rules;

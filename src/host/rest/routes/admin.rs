@@ -15,7 +15,7 @@ use crate::rest::body::Body;
 use crate::rest::handle::{Handle, Request, propose_wait_ms};
 use crate::rest::reply::Reply;
 use crate::rest::snapshot;
-use surus_pure::api::admin::{config, fields, hba_check, pause, reinit, restart};
+use surus_pure::api::admin::{config, fields, hba_check, pause, reinit, restart, sort_order};
 use surus_pure::api::auth::roles;
 use surus_pure::api::{Answer, standby_cluster};
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -241,6 +241,19 @@ pub async fn forget_peer(handle: &Handle, body: Body<'_>) -> Reply {
         Err(answer) => return answer.into(),
     };
     match propose(handle, Command::Peers(change)).await {
+        Ok(Outcome::Done) => Reply::text(200, text),
+        Ok(Outcome::Refused(why)) => Reply::text(409, why),
+        Err(why) => Reply::text(503, why),
+    }
+}
+
+/// Makes the leader's sort order the cluster's.
+pub async fn record_sort_order(handle: &Handle) -> Reply {
+    let (command, text) = match snapshot(handle, sort_order::record) {
+        Ok(accepted) => accepted,
+        Err(answer) => return answer.into(),
+    };
+    match propose(handle, command).await {
         Ok(Outcome::Done) => Reply::text(200, text),
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),

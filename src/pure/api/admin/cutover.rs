@@ -107,7 +107,9 @@ fn promotable(survey: &Survey) -> Vec<RaftId> {
     let mut found: Vec<_> = survey
         .replicas()
         .filter(|(_, member)| survey.cluster.withheld(&member.name).is_none())
-        .filter(|(id, _)| survey.facts.get(id).is_some_and(|it| is_promotable(it) && !it.leaving))
+        .filter(|(id, _)| {
+            survey.facts.get(id).is_some_and(|it| is_promotable(it, survey.cluster) && !it.leaving)
+        })
         .map(|(id, member)| (is_synchronous(&member.name), &member.name, id))
         .collect();
     found.sort();
@@ -152,6 +154,9 @@ fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, S
     let facts = survey.facts.get(&id).ok_or_else(|| format!("{member} is down or unreachable"))?;
     if facts.nofailover() && restore.switch {
         return Err(format!("{member} is tagged nofailover, so it could not become the leader"));
+    }
+    if let Some(notice) = cluster.sort_order_notice(facts).filter(|_| restore.switch) {
+        return Err(format!("{member} {notice}, so it could not become the leader"));
     }
     if leader.is_none() && (restore.overwrite || restore.is_drill) {
         return Err("--overwrite and --verify need a running leader; see `surus ctl why`".into());

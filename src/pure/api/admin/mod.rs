@@ -8,5 +8,6 @@ pub mod reinit;
 pub mod restart;
 pub mod rollout;
 pub mod schedule;
+pub mod sort_order;
 pub mod switchover;
 pub mod upgrade;

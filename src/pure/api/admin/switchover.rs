@@ -2,7 +2,7 @@
 use serde_json::{Map, Value};
 
 use super::fields::flag;
-use super::{fields, schedule};
+use super::{fields, schedule, sort_order};
 use crate::api::Answer;
 use crate::api::snapshot::Snapshot;
 use crate::cluster::RaftId;
@@ -121,6 +121,7 @@ pub fn check(
         Some(_) => check_schedulable(snapshot, &request),
     };
     refusal.map_err(|text| Answer::new(412, text))?;
+    sort_order::check_candidate(snapshot, &request, force)?;
     let is_planned = action == Action::Switchover && request.scheduled_at.is_none();
     if let Some(site) = site.as_deref().filter(|_| is_planned) {
         site::check_candidates(snapshot, &request, site, force)?;
@@ -273,6 +274,9 @@ fn check_possible(
             if candidate.is_some() =>
         {
             Err(problem!("candidate lags {lag_bytes} bytes"))
+        }
+        Some(why @ Ineligible::SortsDifferently) => {
+            Err(refused(action, &format!("no good candidates have been found; a replica {why}")))
         }
         Some(_) => Err(refused(action, "no good candidates have been found")),
     }

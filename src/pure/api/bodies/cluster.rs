@@ -212,6 +212,9 @@ pub struct MemberDetails {
     pub logical_slots_not_ready: usize,
     #[serde(skip_serializing_if = "is_default")]
     pub slots_without_copy: Vec<String>,
+    /// The collations in use that the member sorts differently from the cluster's indexes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub differing_collations: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     pub slots_need_restart: Option<Vec<String>>,
     #[serde(skip_serializing_if = "is_default")]

@@ -26,7 +26,9 @@ pub fn readiness(snapshot: &Snapshot, query: &Query) -> bool {
         let has_diverged = snapshot.in_standby_cluster() && snapshot.is_draining();
         return !standby_cluster::follows_foreign_cluster(snapshot) && !has_diverged;
     }
-    let Some(sql) = snapshot.sql().filter(|_| !snapshot.is_draining()) else {
+    let Some(sql) =
+        snapshot.sql().filter(|_| !snapshot.is_draining() && !snapshot.has_unusable_indexes())
+    else {
         return false;
     };
     let streaming = sql.replication_state.as_deref() == Some("streaming");

@@ -58,6 +58,8 @@ pub struct Election<'a> {
     pub wanted: Option<&'a str>,
     /// Whether that request is a failover, whose candidate may be outside the synchronous set.
     pub forced: bool,
+    /// Whether that request was scheduled, so that the operator has not seen the current facts.
+    pub is_scheduled: bool,
     /// Whether the leader is still running. Only a standby may then succeed it. A streaming standby
     /// may lag, because it receives the remaining WAL before the leader's shutdown completes.
     pub leader_runs: bool,
@@ -79,6 +81,7 @@ impl<'a> Election<'a> {
             led_on: (last.on > 0).then_some(last.on),
             wanted: request.candidate.as_deref(),
             forced: request.leader.is_none(),
+            is_scheduled: request.scheduled_at.is_some(),
             leader_runs: cluster.lease.is_some(),
         }
     }
@@ -100,6 +103,13 @@ impl<'a> Election<'a> {
     /// cannot receive the missing WAL.
     fn is_chosen_by_operator(&self, member: &Member) -> bool {
         self.wants(member) && !self.leader_runs
+    }
+
+    /// Returns true if the member may win although it sorts text differently. The operator has
+    /// confirmed a candidate, and a standby cluster needs a leader to receive any WAL (P11).
+    fn admits_other_order(&self, member: &Member) -> bool {
+        let keeps_following = self.is_standby_cluster() && !self.dynamic.leaves_standby;
+        self.wants(member) && !self.is_scheduled || keeps_following && !self.leader_runs
     }
 
     /// Returns false if the cluster is paused and the request names another member. No substitute
@@ -128,9 +138,12 @@ pub fn may_lead<'a>(member: &Member, fresh: Option<&'a Facts>) -> Result<&'a Fac
 }
 
 /// Returns false if the member reports something that would prevent its promotion in a failover.
-pub(crate) fn is_promotable(facts: &Facts) -> bool {
+pub(crate) fn is_promotable(facts: &Facts, cluster: &ClusterState) -> bool {
     let is_available = !facts.derived.lacks_quorum && facts.phase != Phase::Rebuilding;
-    is_available && !facts.nofailover() && check_host(facts).is_ok()
+    is_available
+        && !facts.nofailover()
+        && check_host(facts).is_ok()
+        && !cluster.sorts_differently(facts)
 }
 
 /// Checks that the member's host is able to run a primary.
@@ -199,6 +212,9 @@ pub fn eligible(
     }
     if !election.is_open_to(candidate.member) {
         return Err(Ineligible::NotNamed);
+    }
+    if election.cluster.sorts_differently(facts) && !election.admits_other_order(candidate.member) {
+        return Err(Ineligible::SortsDifferently);
     }
     if shares_timeline(election, candidate.member, facts) {
         return Err(Ineligible::SharesTimeline);

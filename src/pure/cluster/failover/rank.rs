@@ -50,13 +50,15 @@ pub fn furthest<'a>(
     best.map(|(_, name)| name.as_str())
 }
 
-/// The sort key of a candidate. The criteria, in order, are: named by the operator, a working Raft
-/// log, no failed promotion, timeline, WAL position, number of ready logical slots, WAL for the
-/// permanent slots in use, site, priority, replay backlog, WAL for other slots, and having been the
-/// primary.
+/// The sort key of a candidate. The criteria, in order, are: named by the operator, the cluster's
+/// sort order, a working Raft log, no failed promotion, timeline, WAL position, number of ready
+/// logical slots, WAL for the permanent slots in use, site, priority, replay backlog, WAL for other
+/// slots, and having been the primary.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     wanted: bool,
+    /// Only a standby cluster considers a member with another order without a request.
+    sorts_alike: bool,
     /// A member whose Raft log hangs would be chosen again and again without using its lease.
     writes_log: bool,
     failed: Reverse<Option<FailedPromotion>>,
@@ -103,6 +105,7 @@ fn evaluate(
     let was_primary = false;
     Ok(Score {
         wanted,
+        sorts_alike: !candidate.fresh.is_some_and(|it| election.cluster.sorts_differently(it)),
         writes_log: !candidate.fresh.is_some_and(|facts| facts.derived.raft_log_hangs),
         failed,
         planned,
@@ -201,6 +204,9 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
     if own.wanted {
         return "was named by the operator".to_owned();
     }
+    if let Some((_, name)) = others.iter().find(|(it, _)| own.sorts_alike && !it.sorts_alike) {
+        return format!("is preferred because {name} sorts text differently");
+    }
     let ranks_higher =
         |it: &Score| !it.writes_log && Score { writes_log: true, ..it.clone() } >= *own;
     if let Some((_, name)) = others.iter().find(|(it, _)| own.writes_log && ranks_higher(it)) {
@@ -234,6 +240,9 @@ fn reason_for_winning(own: &Score, others: &[(&Score, &str)], site: &str) -> Str
 fn reason_for_losing(own: &Score, winner: &Score, name: &str, site: &str) -> String {
     if winner.wanted {
         return format!("is eligible, but {name} was named by the operator");
+    }
+    if winner.sorts_alike != own.sorts_alike {
+        return format!("is eligible, but ranks after {name} because it sorts text differently");
     }
     if winner.writes_log != own.writes_log {
         return format!("is eligible, but ranks after {name} because its own Raft log hangs");

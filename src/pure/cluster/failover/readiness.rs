@@ -231,6 +231,7 @@ impl CandidateWait {
                 && !cluster.removing.contains_key(id)
                 && cluster.is_in_requested_site(&cluster.members[id])
                 && sync.is_none_or(|sync| sync.sync_standby.iter().any(|it| it == name))
+                && facts.as_ref().is_ok_and(|it| !cluster.sorts_differently(it))
                 && facts.is_ok_and(|it| it.logical_slots_ready >= slots && serves_clients(it))
         };
         let mut others: Vec<_> = members().filter(is_replacement).collect();

@@ -36,7 +36,8 @@ pub fn receiver<'a>(
         if is_chosen_history(cluster.failover.as_ref(), facts, cluster) {
             return Some(member.name.as_str());
         }
-        let qualifies = name.is_some() || is_synchronous(&member.name);
+        let qualifies =
+            name.is_some() || is_synchronous(&member.name) && !cluster.sorts_differently(facts);
         (qualifies && sql.has_received(timeline, end)).then_some(member.name.as_str())
     })
 }

@@ -209,6 +209,8 @@ fn leader_change(
     let found = successor(survey, Some(leader), is_preferred)
         .or_else(|| successor(survey, None, is_preferred))
         .or_else(|| successor(survey, Some(leader), |_| way == Way::Switchover));
+    let differs = |it: &&Facts| it.raft_id != survey.leader && survey.cluster.sorts_differently(it);
+    let differing = survey.facts.values().copied().find(differs).map(|it| &it.name);
     let lost = survey.slots_lost_on(planned).join(", ");
     let (id, request) = found.ok_or_else(|| match way {
         Way::SwitchBack if !lost.is_empty() => format!(
@@ -217,7 +219,13 @@ fn leader_change(
             survey.name(planned)
         ),
         Way::SwitchBack => format!("{} cannot take over from {leader}", survey.name(planned)),
-        _ => format!("no replica can take over from {leader}; see `surus ctl why`"),
+        _ => match differing {
+            Some(name) => format!(
+                "no replica can take over from {leader}: {name} sorts text differently, and \
+                 {leader} may do so after a restart; see `surus doctor`"
+            ),
+            None => format!("no replica can take over from {leader}; see `surus ctl why`"),
+        },
     })?;
     if !restart.options.allow_waiting_commits {
         survey.check_standby_remains(id)?;
@@ -248,6 +256,8 @@ fn successor(
             Election::of_request((cluster, survey.dynamic), (&last, &timelines), &request);
         let is_able = |facts: &Facts| !facts.nofailover() && !facts.tags.nostream();
         candidate.id != survey.leader
+            // The request names the member, but the operator has not confirmed its order.
+            && !candidate.fresh.is_some_and(|facts| cluster.sorts_differently(facts))
             && !survey.is_held_by_delay(candidate.id)
             && survey.slots_lost_on(candidate.id).is_empty()
             && candidate.fresh.is_some_and(|facts| is_able(facts) && is_wanted(facts))

@@ -82,6 +82,7 @@ impl ClusterState {
             Command::SetConfig { value, expected } => self.set_config(index, value, expected),
             Command::PatchConfig { patch } => self.patch_config(index, patch),
             Command::SetDefaults { defaults } => self.set_defaults(index, defaults),
+            Command::SetSortOrder { epoch, order } => self.set_sort_order(epoch, order),
             Command::SetFailover { request } => self.set_failover(request),
             Command::SwitchToSite { request, site } => self.switch_to_site(request, site),
             Command::SetDrainedSwitchover { request, site } => {

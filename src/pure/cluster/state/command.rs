@@ -18,6 +18,7 @@ use crate::cluster::failover::last_leader::LastLeader;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::membership::node_key::NodeKey;
 use crate::cluster::membership::tokens::IssuedToken;
+use crate::cluster::sort_order::RecordedOrder;
 use crate::cluster::state::rollout::Change;
 use crate::cluster::{RaftId, cutover};
 use crate::config::SafeDefaults;
@@ -252,6 +253,12 @@ pub enum Command {
     },
     /// The arbiter records the values of the keys that the configuration does not set.
     SetDefaults { defaults: SafeDefaults },
+    /// Replaces the recorded sort order with its next version.
+    SetSortOrder {
+        /// Epoch of the leader whose report the order is based on.
+        epoch: u64,
+        order: RecordedOrder,
+    },
     /// Starts, advances or ends a rolling restart.
     Rollout { change: Change },
     /// The operator requests the promotion of a standby cluster.

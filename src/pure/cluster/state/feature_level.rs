@@ -14,6 +14,8 @@ pub(crate) const LOCAL_COMMITS: Version = [0, 11, 0];
 pub(crate) const FIRST_SET: Version = [0, 11, 0];
 /// The first version that can read the recorded defaults.
 pub(crate) const SAFE_DEFAULTS: Version = [0, 11, 0];
+/// The first version that can read the recorded sort order.
+const SORT_ORDER: Version = [0, 11, 0];
 /// The first version that learns other sites.
 const PEERS: Version = [0, 11, 0];
 
@@ -30,6 +32,7 @@ impl Command {
                 SAFE_DEFAULTS
             }
             Command::Peers(_) => PEERS,
+            Command::SetSortOrder { .. } => SORT_ORDER,
             Command::AddHistory { .. }
             | Command::ClearFailover { .. }
             | Command::Cutover(_)
@@ -137,6 +140,7 @@ impl ClusterState {
             (self.cutover_history.is_some(), [0, 6, 0]),
             (self.lease_end.is_some(), [0, 7, 0]),
             (self.peers.is_some(), PEERS),
+            (self.sort_order.is_some(), SORT_ORDER),
             (self.safe_defaults.is_some(), SAFE_DEFAULTS),
             (self.sync.as_ref().is_some_and(Sync::records_local_commits), LOCAL_COMMITS),
             (self.sync.as_ref().is_some_and(Sync::records_floor), FIRST_SET),

@@ -7,6 +7,7 @@ use crate::cluster::facts::sql::{SqlFacts, Walsender};
 use crate::cluster::facts::{Facts, Phase};
 use crate::cluster::failover::backlog::{ReplayCost, SMALL_BYTES};
 use crate::cluster::failover::eligibility::is_promotable;
+use crate::cluster::state::ClusterState;
 use crate::cluster::stop::is_writing_checkpoint;
 use crate::config::Dynamic;
 use crate::postgres::state::PgState;
@@ -19,7 +20,7 @@ use crate::postgres::wal::lsn::Lsn;
 /// standbys, then those that could be promoted soonest.
 pub(super) fn able(
     leader: &str,
-    dynamic: &Dynamic,
+    (cluster, dynamic): (&ClusterState, &Dynamic),
     sql: &SqlFacts,
     members: &[&Facts],
 ) -> Vec<(bool, String)> {
@@ -61,7 +62,7 @@ pub(super) fn able(
             let not_yet = !is_synchronous(sender);
             let delay = (lag / SMALL_BYTES, ReplayCost::of(f).rounded(), lag);
             let rank = (priority, is_far_behind(f, sender), not_yet, delay);
-            let order = (!is_promotable(f), rank, f.name.clone());
+            let order = (!is_promotable(f, cluster), rank, f.name.clone());
             limit.is_none_or(|limit| lag <= limit).then_some(order)
         })
         .collect();
@@ -154,7 +155,7 @@ mod tests {
         };
         let found = |state: &str, b: &Facts| {
             let sql = SqlFacts { replication: vec![streams(state)], ..SqlFacts::default() };
-            able("a", &Dynamic::default(), &sql, &[b]).len()
+            able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[b]).len()
         };
         assert_eq!(found("streaming", &member("b")), 1, "names are compared case-insensitively");
         assert_eq!(found("catchup", &member("b")), 0);
@@ -185,7 +186,7 @@ mod tests {
         let found = |sync_state: &str| {
             let replication = vec![Walsender { sync_state: sync_state.into(), ..row.clone() }];
             let sql = SqlFacts { replication, ..SqlFacts::default() };
-            able("a", &Dynamic::default(), &sql, &[&b]).len()
+            able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[&b]).len()
         };
         assert_eq!((found("async"), found("sync")), (0, 0));
     }
@@ -203,7 +204,7 @@ mod tests {
         let candidates_with = |other: Walsender| {
             let replication = vec![other, streams("b", "10.0.0.2", "streaming")];
             let sql = SqlFacts { replication, ..SqlFacts::default() };
-            able("a", &Dynamic::default(), &sql, &[&member("b")]).len()
+            able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[&member("b")]).len()
         };
         assert_eq!(candidates_with(streams("B", "10.1.0.2", "streaming")), 0);
         assert_eq!(
@@ -236,7 +237,7 @@ mod tests {
         };
         let candidates_with = |b: Option<&str>, c: Option<&str>| -> Vec<String> {
             let (b, c) = (reporting("b", b), reporting("c", c));
-            let able = able("a", &Dynamic::default(), &sql, &[&b, &c]);
+            let able = able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[&b, &c]);
             able.into_iter().map(|(_, name)| name).collect()
         };
         let (streaming, archive) = (Some("streaming"), Some("in archive recovery"));
@@ -268,7 +269,10 @@ mod tests {
         let limited = Dynamic { maximum_lag_on_syncnode: 100, ..Dynamic::default() };
         let (b, c) = (member("b"), member("c"));
         let names = |sql: &SqlFacts, members: &[&Facts]| -> Vec<String> {
-            able("a", &limited, sql, members).into_iter().map(|(_, name)| name).collect()
+            able("a", (&ClusterState::default(), &limited), sql, members)
+                .into_iter()
+                .map(|(_, name)| name)
+                .collect()
         };
         let hangs = || vec![streams("b", 1_000, 10), streams("c", 990, 990)];
         assert_eq!(names(&sql("on", hangs()), &[&b, &c]), ["b", "c"]);
@@ -314,7 +318,12 @@ mod tests {
             Facts { pre_promote_failed: Some(String::new()), ..member("b") },
             Facts { derived: Derived { lacks_quorum: true, ..Derived::default() }, ..member("b") },
         ] {
-            let found = able("a", &Dynamic::default(), &sql, &[&b, &member("c")]);
+            let found = able(
+                "a",
+                (&ClusterState::default(), &Dynamic::default()),
+                &sql,
+                &[&b, &member("c")],
+            );
             assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())], "{b:?}");
         }
     }
@@ -337,7 +346,9 @@ mod tests {
             let replication_state = Some(String::from("streaming"));
             let own = SqlFacts { in_recovery: true, receive_lsn: end, replication_state, ..held };
             let b = Facts { sql: Some(SqlFacts { replay_lsn, ..own }), ..member("b") };
-            able("a", &Dynamic::default(), &sql, &[&b, &member("c")]).remove(0).1
+            able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[&b, &member("c")])
+                .remove(0)
+                .1
         };
         let delayed = || SqlFacts { apply_delay_ms: 60_000, ..SqlFacts::default() };
         let blocked = || SqlFacts { replay_conflict: true, ..SqlFacts::default() };
@@ -359,7 +370,7 @@ mod tests {
         let sql = SqlFacts { flush_lsn: Lsn(9), replication: vec![stale], ..SqlFacts::default() };
         let own = SqlFacts { in_recovery: true, ..SqlFacts::default() };
         let b = Facts { sql: Some(own), ..member("b") };
-        assert!(able("a", &Dynamic::default(), &sql, &[&b]).is_empty());
+        assert!(able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[&b]).is_empty());
     }
 
     #[test]
@@ -373,7 +384,7 @@ mod tests {
         let sql = SqlFacts { flush_lsn: Lsn(1_000), replication: vec![b], ..SqlFacts::default() };
         let found = |maximum_lag_on_syncnode| {
             let dynamic = Dynamic { maximum_lag_on_syncnode, ..Dynamic::default() };
-            able("a", &dynamic, &sql, &[&member("b")]).len()
+            able("a", (&ClusterState::default(), &dynamic), &sql, &[&member("b")]).len()
         };
         assert_eq!([found(-1), found(0), found(1), found(999)], [1, 1, 0, 1]);
     }
@@ -394,8 +405,23 @@ mod tests {
                 SqlFacts { timeline: 2, left, replication: vec![sender], ..Default::default() };
             let own = SqlFacts { in_recovery: true, receive_lsn: Lsn(own_position), ..sql.clone() };
             let standby = Facts { sql: Some(own), ..member("b") };
-            !able("a", &Dynamic::default(), &sql, &[&standby]).is_empty()
+            !able("a", (&ClusterState::default(), &Dynamic::default()), &sql, &[&standby])
+                .is_empty()
         };
         assert_eq!([is_able(100, 100), is_able(148, 100), is_able(50, 900)], [false, true, true]);
+    }
+
+    #[test]
+    fn standby_with_another_sort_order_comes_last() {
+        let (mut cluster, mut b) = (ClusterState::default(), member("b"));
+        crate::cluster::sort_order::tests::make_different(&mut cluster, &mut b);
+        let sender = |name: &str| Walsender {
+            application_name: name.into(),
+            state: "streaming".into(),
+            ..Walsender::default()
+        };
+        let sql = SqlFacts { replication: vec![sender("b"), sender("c")], ..SqlFacts::default() };
+        let found = able("a", (&cluster, &Dynamic::default()), &sql, &[&b, &member("c")]);
+        assert_eq!(found, [(true, "c".to_owned()), (false, "b".to_owned())]);
     }
 }

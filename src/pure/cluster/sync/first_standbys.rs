@@ -172,7 +172,7 @@ impl<'a> NewPrimary<'a> {
             && cluster.cutover_obstacle(&facts.name, facts).is_none()
             && !cluster.is_refreshing(&facts.name)
             && has_identified_copy(facts, cluster)
-            && is_promotable(facts)
+            && is_promotable(facts, cluster)
             && !is_unfit(facts, cluster)
             && !facts.tags.nosync()
     }
@@ -238,7 +238,7 @@ impl<'a> NewPrimary<'a> {
 
     /// Returns the expected replicas that the usual steps do not accept yet.
     fn awaited(&self) -> Vec<&'a str> {
-        let able = able(self.name, self.dynamic, self.sql, self.others);
+        let able = able(self.name, (self.cluster, self.dynamic), self.sql, self.others);
         let is_able =
             |it: &Facts| reports_streaming(it) && able.iter().any(|(_, name)| *name == it.name);
         self.expected().filter(|it| !is_able(it)).map(|it| it.name.as_str()).collect()

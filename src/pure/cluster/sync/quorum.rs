@@ -132,7 +132,8 @@ fn confirmed(inputs: &SyncInputs, target: &SyncSetting, setting: &str) -> Option
 /// if there are too few other standbys (QC-30, QC-32).
 fn target(inputs: &SyncInputs) -> SyncSetting {
     let wanted = inputs.dynamic.synchronous_node_count.max(1) as usize;
-    let able = super::able(inputs.leader, inputs.dynamic, inputs.sql, inputs.members);
+    let able =
+        super::able(inputs.leader, (inputs.cluster, inputs.dynamic), inputs.sql, inputs.members);
     let can_count = |name: &String| {
         inputs.has_identified_copy(name) && inputs.has_recorded_copy(name) && inputs.may_stay(name)
     };

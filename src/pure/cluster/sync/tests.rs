@@ -210,7 +210,12 @@ fn higher_sync_priority_replaces_lower() {
             ..member(name, SqlFacts::default())
         };
         let (b, c) = (tagged("b", &b), tagged("c", &c));
-        let able = able(LEADER, &dynamic(SynchronousMode::On), &sql, &[&b, &c]);
+        let able = able(
+            LEADER,
+            (&ClusterState::default(), &dynamic(SynchronousMode::On)),
+            &sql,
+            &[&b, &c],
+        );
         able.into_iter().take(1).map(|(_, name)| name).collect::<BTreeSet<_>>()
     };
     let (none, only) = (serde_json::json!({}), |name: &str| BTreeSet::from([name.to_owned()]));

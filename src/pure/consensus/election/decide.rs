@@ -196,6 +196,7 @@ fn election<'a>(
         led_on,
         wanted,
         forced: request.is_some_and(|request| request.leader.is_none()),
+        is_scheduled: request.is_some_and(|request| request.scheduled_at.is_some()),
         leader_runs: false,
     }
 }

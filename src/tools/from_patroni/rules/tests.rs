@@ -67,6 +67,7 @@ fn ready_node_gets_only_notes() {
     let expected = [
         "ttl stays 30 s",
         "check_timeline is not set",
+        "sorts text differently",
         "logical slots that neither",
         "synchronous_mode is not set",
         "synchronous_node_count is not set",

@@ -31,7 +31,7 @@ pub(super) fn check_successor(snapshot: &Snapshot, name: &str) -> Result<(), Str
         Some(facts) if facts.nofailover() => {
             Err(format!("{name} is tagged nofailover; remove the tag"))
         }
-        Some(facts) if !is_promotable(facts) => {
+        Some(facts) if !is_promotable(facts, &snapshot.view.cluster) => {
             Err(format!("{name} could not be promoted; see `surus doctor`"))
         }
         Some(_) => Ok(()),

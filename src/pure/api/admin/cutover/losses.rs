@@ -118,8 +118,9 @@ pub(super) fn of_last_synchronous(survey: &Survey, id: RaftId) -> Option<String>
 /// Describes the risk while the replica `id` is out of service for a restore or a drill.
 pub(super) fn of_absence(survey: &Survey, id: RaftId) -> Option<String> {
     survey.running(survey.leader).ok()?;
-    let can_lead =
-        |other: RaftId| survey.running(other).is_ok_and(|(facts, _)| is_promotable(facts));
+    let can_lead = |other: RaftId| {
+        survey.running(other).is_ok_and(|(facts, _)| is_promotable(facts, survey.cluster))
+    };
     let has_successor = survey.replicas().any(|(other, _)| other != id && can_lead(other));
     let risk = of_last_synchronous(survey, id).or_else(|| {
         let name = survey.name(id);

@@ -46,6 +46,8 @@ pub enum Ineligible {
     NotStandby,
     /// The cluster is paused, and the operator named another member.
     NotNamed,
+    /// The member's order of a collation in use differs from the recorded one.
+    SortsDifferently,
     /// An operator made the member a primary without starting a new timeline.
     SharesTimeline,
     /// The member has diverged, for example as a second primary, or cannot replay its WAL.
@@ -154,6 +156,7 @@ impl fmt::Display for Ineligible {
             Ineligible::NotAnswering { .. } => "has no responding PostgreSQL",
             Ineligible::NotStandby => "is not a standby, and another member is the leader",
             Ineligible::NotNamed => "was not named as the candidate, and the cluster is paused",
+            Ineligible::SortsDifferently => "sorts text differently from the cluster's indexes",
             Ineligible::SharesTimeline => {
                 "accepts writes on the last leader's timeline without having been promoted"
             }

@@ -51,6 +51,11 @@ pub(super) fn holds_everything(
             None => Ineligible::NoQuorum { answered, needed },
         });
     }
+    // The WAL that only the last leader has was never acknowledged. It is no reason to wait for a
+    // member that cannot lead again.
+    let is_excluded = |(_, facts)| election.cluster.sorts_differently(facts);
+    let leader =
+        leader.filter(|_| answered < needed || !reported(&sync.leader).is_some_and(is_excluded));
     let all_positions = positions.into_iter().chain(leader.map(|at| (&sync.leader, at)));
     match all_positions.filter(|_| !election.leader_runs).find(|(_, at)| *at > own) {
         Some((name, (_, at))) => {
@@ -128,6 +133,7 @@ mod tests {
             led_on: None,
             wanted: None,
             forced: false,
+            is_scheduled: false,
             leader_runs,
         };
         holds_everything(&election, &all, &sync, ("b", (3, Lsn(50))))

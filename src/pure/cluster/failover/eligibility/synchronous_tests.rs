@@ -167,6 +167,7 @@ fn without_quorum_any_synchronous_standby_is_eligible() {
             led_on: None,
             wanted: None,
             forced: false,
+            is_scheduled: false,
             leader_runs: false,
         };
         eligible(&election, &all, &all[0])
@@ -238,6 +239,7 @@ fn wal_after_manual_promotion_is_not_lost_wal() {
         led_on: None,
         wanted: None,
         forced: false,
+        is_scheduled: false,
         leader_runs: false,
     };
     for (timeline, lost) in [(3, 0), (2, 4_999_900)] {

@@ -69,6 +69,7 @@ impl Case {
             led_on: Some(3),
             wanted: self.wanted.then_some("b"),
             forced: self.forced,
+            is_scheduled: false,
             leader_runs: self.leader_runs,
         };
         eligible(&election, &[candidate], &candidate)
@@ -303,4 +304,21 @@ fn diverged_member_needs_failover_that_names_it() {
             assert_eq!(case.evaluate().is_ok(), !differs && request == (true, true), "{request:?}");
         }
     }
+}
+
+#[test]
+fn member_with_another_sort_order_must_be_named_unless_it_only_follows() {
+    let mut case = healthy();
+    let facts = case.facts.as_mut().expect("facts");
+    crate::cluster::sort_order::tests::make_different(&mut case.cluster, facts);
+    assert_eq!(case.evaluate(), Err(Ineligible::SortsDifferently));
+    assert!(!is_promotable(case.facts.as_ref().expect("facts"), &case.cluster));
+    case.wanted = true;
+    assert!(case.evaluate().is_ok());
+    case.wanted = false;
+    case.dynamic =
+        Dynamic::from_value(Some(&serde_json::json!({"standby_cluster": {"host": "a"}})));
+    assert!(case.evaluate().is_ok());
+    case.dynamic.leaves_standby = true;
+    assert_eq!(case.evaluate(), Err(Ineligible::SortsDifferently));
 }

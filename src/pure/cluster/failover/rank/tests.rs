@@ -19,6 +19,7 @@ fn election<'a>(cluster: &'a ClusterState, dynamic: &'a Dynamic) -> Election<'a>
         led_on: None,
         wanted: None,
         forced: false,
+        is_scheduled: false,
         leader_runs: false,
     }
 }

@@ -67,6 +67,7 @@ fn ready_replicas(world: &World, host: &Host) -> Vec<usize> {
         let is_tagged = tags.nosync() || tags.nostream() || tags.replicatefrom().is_some();
         let is_ready = report.sql.as_ref().is_some_and(|sql| sql.in_recovery)
             && may_lead(cluster.members.get(&report.raft_id)?, Some(report)).is_ok()
+            && !cluster.sorts_differently(report)
             // The set can name only a complete copy that has an ID.
             && matches!(report.data, DataDirectory::Present { .. })
             && report.copy != 0
