@@ -386,7 +386,7 @@ fn raft_write_slower_than_tenth_of_ttl_is_reported() {
 fn cleartext_rest_password_is_reported() {
     let mut made = fixture();
     let login = Credentials { username: "admin".into(), password: Some(Secret("secret".into())) };
-    made.config.restapi.authentication = Some(login);
+    (made.config.restapi.authentication, made.config.restapi.plain_changes) = (Some(login), true);
     assert_eq!(ids(&made), Vec::<String>::new(), "the password does not leave this host");
     made.config.restapi.connect_address.host = "10.0.0.1".into();
     assert_eq!(ids(&made), ["plain_rest"]);

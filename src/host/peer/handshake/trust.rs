@@ -68,11 +68,11 @@ pub(super) fn check_owner(stream: &Stream) -> Result<(), Problem> {
     let found = match socket_owner::of_peer(socket) {
         Ok(uid) if is_privileged(uid, own) => return Ok(()),
         Ok(uid) => format!("the peer has UID {uid}"),
-        Err(error) => format!("the kernel did not report the peer's OS user ({error})"),
+        Err(error) => format!("the kernel did not report the user of the peer ({error})"),
     };
     Err(problem!(
-        "without raft.password, only root and the daemon's OS user (UID {own}) are admitted, but \
-         {found}; set the same raft.password on every node"
+        "without raft.password, only root and the OS user of the daemon (UID {own}) are admitted, \
+         but {found}; set the same raft.password on every node"
     ))
 }
 
