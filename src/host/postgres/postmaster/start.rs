@@ -26,6 +26,7 @@ use crate::state_files;
 use surus_pure::postgres::format::postmaster_pid::Status;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::directories;
+use surus_pure::postgres::wal::first_segment::Occasion;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,7 +188,7 @@ impl Server {
             tracing::warn!(%problem, "could not restore the TLS files; the current certificate may belong to another \
                  server");
         }
-        self.wal().complete_first_segments();
+        self.wal().complete_first_segments(Occasion::Start);
         // A restore has a fixed target timeline, and needs the placeholders at the end of recovery.
         let is_restore = self.data().is_unaccepted_restore()? && files.is_isolated;
         let skipped = if is_restore { Vec::new() } else { self.remove_skipped()? };

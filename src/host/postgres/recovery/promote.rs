@@ -12,6 +12,7 @@ use crate::postgres::client::session::Session;
 use crate::postgres::client::{bytes, probe, urgent};
 use crate::postgres::process::pidfd::ProcessHandle;
 use surus_pure::postgres::format::controldata::Control;
+use surus_pure::postgres::wal::first_segment::Occasion;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
@@ -44,7 +45,7 @@ impl Server {
             let server = self.clone();
             let pid = postmaster.pid;
             let request = move || {
-                server.wal().complete_first_segments();
+                server.wal().complete_first_segments(Occasion::Promotion);
                 server.held.record_promotion(pid)?;
                 server.files().signal(&server.data_dir.join("promote"))
             };

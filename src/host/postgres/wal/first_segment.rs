@@ -8,7 +8,7 @@ use std::path::Path;
 use super::position::open;
 use crate::postgres::Wal;
 use surus_pure::postgres::wal::first_segment::{
-    OldestSegment, SharedWal, candidates, is_incomplete_copy,
+    Occasion, OldestSegment, SharedWal, candidates, is_incomplete_copy,
 };
 use surus_pure::postgres::wal::timeline_history;
 use surus_pure::problem::{Problem, ResultExt};
@@ -17,23 +17,28 @@ impl Wal<'_> {
     /// Completes the first segment of each of a standby's timelines up to the switch point.
     /// PostgreSQL may be running, because a WAL receiver would write the same bytes. A failure is
     /// only logged, because the segments are almost always complete.
-    pub(crate) fn complete_first_segments(&self) {
-        if let Err(problem) = self.complete_each_first_segment() {
+    pub(crate) fn complete_first_segments(&self, occasion: Occasion) {
+        if let Err(problem) = self.complete_each_first_segment(occasion) {
             tracing::warn!("could not check pg_wal for incomplete segments: {problem}");
         }
     }
 
-    fn complete_each_first_segment(&self) -> Result<(), Problem> {
+    fn complete_each_first_segment(&self, occasion: Occasion) -> Result<(), Problem> {
         if !self.files().exists(&self.data_dir.join("standby.signal"))? {
             return Ok(());
         }
         let entries = self.files().entries(&self.wal_dir())?;
         let names: Vec<&str> = entries.iter().filter_map(|it| it.file_name()?.to_str()).collect();
         // A completed segment can be the parent of the next one.
-        candidates(&names).into_iter().try_for_each(|segment| self.complete(segment, &names))
+        candidates(&names).into_iter().try_for_each(|it| self.complete(it, &names, occasion))
     }
 
-    fn complete(&self, segment: OldestSegment, names: &[&str]) -> Result<(), Problem> {
+    fn complete(
+        &self,
+        segment: OldestSegment,
+        names: &[&str],
+        occasion: Occasion,
+    ) -> Result<(), Problem> {
         let (files, dir) = (self.files(), self.wal_dir());
         let path = dir.join(segment.name);
         let history = files.read(&dir.join(format!("{:08X}.history", segment.timeline)))?;
@@ -41,7 +46,9 @@ impl Wal<'_> {
         let completed = files.below(&dir, || {
             let shared = segment.shared_wal(path.metadata()?.len(), &history);
             match shared.filter(|shared| names.contains(&shared.parent.as_str())) {
-                Some(shared) => copy_missing_wal(&dir.join(&shared.parent), &path, &shared),
+                Some(shared) => {
+                    copy_missing_wal(&dir.join(&shared.parent), &path, &shared, occasion)
+                }
                 None => Ok(false),
             }
         });
@@ -56,10 +63,15 @@ impl Wal<'_> {
 }
 
 /// Copies the shared WAL from `parent` to `first`, and returns true if that was necessary.
-fn copy_missing_wal(parent: &Path, first: &Path, shared: &SharedWal) -> io::Result<bool> {
+fn copy_missing_wal(
+    parent: &Path,
+    first: &Path,
+    shared: &SharedWal,
+    occasion: Occasion,
+) -> io::Result<bool> {
     let (source, target) = (open(parent)?, open(first)?);
-    // Clients wait during a promotion, so a complete segment is recognized by one page.
-    if read(&target, shared.last_page())? == read(&source, shared.last_page())? {
+    let part = shared.decisive_part(occasion);
+    if read(&target, part.clone())? == read(&source, part)? {
         return Ok(false);
     }
     let wal = read(&source, 0..shared.end)?;
@@ -82,6 +94,7 @@ fn read(file: &File, offsets: Range<u64>) -> io::Result<Vec<u8>> {
 mod tests {
     use std::fs;
 
+    use super::Occasion;
     use crate::postgres::Server;
 
     #[test]
@@ -94,7 +107,7 @@ mod tests {
         fs::write(file("00000002.history"), "1\t0/120\tpromoted\n").expect("written");
         let completed = |received: Vec<u8>| {
             fs::write(file("000000020000000000000004"), received).expect("written");
-            assert_eq!(server.wal().complete_each_first_segment(), Ok(()));
+            assert_eq!(server.wal().complete_each_first_segment(Occasion::Promotion), Ok(()));
             fs::read(file("000000020000000000000004")).expect("the segment exists")
         };
         assert_eq!(completed(segment(7, 8)), segment(7, 8), "the server is not a standby");
@@ -105,5 +118,20 @@ mod tests {
         assert_eq!(completed(segment(9, 8)), segment(9, 8));
         fs::remove_file(file("000000010000000000000004")).expect("removed");
         assert_eq!(completed(segment(7, 8)), segment(7, 8));
+    }
+
+    #[test]
+    fn page_that_power_failure_has_lost_is_copied_before_start() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        let file = |name: &str| server.data_dir.join("pg_wal").join(name);
+        let pages = |bytes: [u8; 4]| bytes.map(|byte| vec![byte; 8192]).concat();
+        fs::write(server.data_dir.join("standby.signal"), "").expect("written");
+        fs::write(file("00000002.history"), "1\t0/26000\tpromoted\n").expect("written");
+        fs::write(file("000000010000000000000004"), pages([1, 2, 3, 4])).expect("written");
+        fs::write(file("000000020000000000000004"), pages([0, 2, 3, 9])).expect("written");
+        assert_eq!(server.wal().complete_each_first_segment(Occasion::Start), Ok(()));
+        let completed = fs::read(file("000000020000000000000004")).expect("the segment exists");
+        assert!(completed == pages([1, 2, 3, 9]));
     }
 }

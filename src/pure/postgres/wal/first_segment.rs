@@ -49,11 +49,23 @@ impl OldestSegment<'_> {
     }
 }
 
+/// The time at which the segments are checked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    Start,
+    Promotion,
+}
+
 impl SharedWal {
-    /// Returns the offsets of the last shared page. A segment is received in order, so it is
-    /// complete if it has these bytes.
-    pub fn last_page(&self) -> Range<u64> {
-        (self.end - 1) / PAGE_BYTES * PAGE_BYTES..self.end
+    /// Returns the offsets that show whether the segment is complete.
+    ///
+    /// A running server receives a segment in order, so the last page suffices while clients wait
+    /// for a promotion. A power failure can keep later pages and lose earlier ones.
+    pub fn decisive_part(&self, occasion: Occasion) -> Range<u64> {
+        match occasion {
+            Occasion::Start => 0..self.end,
+            Occasion::Promotion => (self.end - 1) / PAGE_BYTES * PAGE_BYTES..self.end,
+        }
     }
 }
 
@@ -80,7 +92,9 @@ mod tests {
         let shared =
             |size: u64, at: u64| oldest.shared_wal(size, &[Switch { timeline: 1, at: Lsn(at) }]);
         let found = shared(SEGMENT_BYTES, 0x40_4000).expect("the switch point is in the segment");
-        assert_eq!((found.parent.as_str(), found.last_page()), (parent, 0x2000..0x4000));
+        assert_eq!(found.parent, parent);
+        assert_eq!(found.decisive_part(Occasion::Promotion), 0x2000..0x4000);
+        assert_eq!(found.decisive_part(Occasion::Start), 0..0x4000);
         assert_eq!(shared(SEGMENT_BYTES, 0x40_0000), None, "a switch at the segment boundary");
         assert_eq!(shared(SEGMENT_BYTES, 0x30_4000), None, "the first segment was recycled");
         assert_eq!(shared(0, 0x40_4000), None);
