@@ -40,6 +40,7 @@ use surus_pure::postgres::guc::settings;
 use surus_pure::postgres::guc::settings::{Parameters, command_line, conf_settings, conf_text};
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Feature;
+use surus_pure::postgres::wal::archive_route::{HOLD, needs_hold};
 use surus_pure::problem::Problem;
 
 pub(crate) use apply::try_apply_configuration;
@@ -178,7 +179,7 @@ async fn files_in_role(
     let last = additions.last.iter().fold(mode_comment(&dynamic), |it, s| it + &conf_settings(s));
     let text = conf_settings(&defaults) + &tls + &conf_text(&include, &parameters, &recovery);
     Ok(ConfFiles {
-        postgresql_conf: Some(text + &last),
+        postgresql_conf: Some(text + &last + archiver_hold(server, role, &parameters)),
         pg_hba: hba_text(server, entries, &verdict),
         pg_ident: ident_text(entries, &verdict),
         hba_where_missing: bootstrap_hba(context, &settings),
@@ -245,6 +246,12 @@ fn suspend_archiving(server: &Server, parameters: &mut Parameters) -> Result<(),
         parameters.entry("archive_library".into()).and_modify(String::clear);
     }
     Ok(())
+}
+
+/// Returns the line that makes the archiver wait for a run of archive_command by Surus, if any.
+fn archiver_hold(server: &Server, role: Role, parameters: &Parameters) -> &'static str {
+    let mode = parameters.get("archive_mode").map(String::as_str);
+    if server.held.is_archiving() && needs_hold(role == Role::Primary, mode) { HOLD } else { "" }
 }
 
 /// Keeps the current `recovery_min_apply_delay` while a recovery target is configured. Surus ignores

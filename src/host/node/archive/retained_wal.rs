@@ -3,8 +3,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::pending_wal::{archive, describe, primary_setting, report_unarchived};
-use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task, during};
+use crate::node::{NodeContext, config_files};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
@@ -12,7 +12,8 @@ use crate::postgres::wal::archive_history::Archiving;
 use crate::postgres::wal::archive_pending::ArchiveOutcome;
 use surus_pure::backoff::{Backoff, LONGEST_DELAY_MS, Limits};
 use surus_pure::cluster::Millis;
-use surus_pure::postgres::wal::archive_route::{Circumstances, Route};
+use surus_pure::postgres::guc::recovery::setting_in;
+use surus_pure::postgres::wal::archive_route::{Circumstances, HOLD, Hold, Route};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// Interval between checks for retained WAL.
@@ -32,6 +33,8 @@ pub(crate) struct RetainedWal {
     archived: u64,
     /// The file at which the last attempt gave up; empty if it reached all files.
     refused_last: String,
+    /// True once this task has run archive_command, for which the archiver may still be waiting.
+    has_run_command: bool,
 }
 
 impl Task for RetainedWal {
@@ -49,6 +52,10 @@ impl Task for RetainedWal {
         }
         let archived =
             if is_due { self.archive(context, &context.server()?).await } else { Ok(()) };
+        // A start that overlaps the end of the command writes its files later, so this is repeated.
+        if self.has_run_command && is_archiver_held(&context.server()?).await? {
+            config_files::request_rewrite(context);
+        }
         report_unarchived(context, &context.server()?).await;
         self.check_at = clock::now() + CHECK_INTERVAL_MS;
         archived.context("could not archive retained WAL")
@@ -69,15 +76,16 @@ impl RetainedWal {
         let archiving = archive(context, server).await;
         let found = inspect(context, server, &archiving).await?;
         let last = &mut self.refused_last;
-        let (attempt, delays) = match (&archiving, route(context, found)) {
+        let (attempt, delays) = match (&archiving, current(context, found).route()) {
             (Archiving::Off | Archiving::Waiting, _) => return Ok(()),
             (_, Route::Archiver) => {
                 let attempt = server.archive_preserved(None, Duration::ZERO, last);
                 (during(context, Scope::Role, attempt).await, ARCHIVER_DELAYS)
             }
             (Archiving::Command(command), Route::Command) => {
+                self.has_run_command = true;
                 let attempt = server.archive_preserved(Some(command), Duration::MAX, last);
-                (while_no_archiver_may_start(context, found, attempt).await, COMMAND_DELAYS)
+                (while_no_archiver_may_start(context, server, found, attempt).await, COMMAND_DELAYS)
             }
             (Archiving::Command(_), Route::Wait) => return Ok(()),
             (Archiving::Library, _) => {
@@ -135,32 +143,60 @@ async fn inspect(
     })
 }
 
-/// Returns the route for the result of [`inspect`] and this member's current role.
-fn route(context: &NodeContext, found: Circumstances) -> Route {
+/// Adds this member's current role to the result of [`inspect`].
+fn current(context: &NodeContext, found: Circumstances) -> Circumstances {
     let cluster = &context.view().cluster;
     let is_holder = cluster.lease.as_ref().is_some_and(|lease| lease.holder == context.id);
     let may_become_primary = is_holder && !cluster.only_follows(&context.dynamic());
     let in_recovery = context.seen.borrow().server.sql.as_ref().map(|sql| sql.in_recovery);
-    Circumstances { may_become_primary, in_recovery, ..found }.route()
+    Circumstances { may_become_primary, in_recovery, ..found }
 }
 
-/// Runs `work` until the server may start an archiver. A killed command can leave a partial file in
-/// the archive, so the work survives other changes of role, such as the start of a standby.
+/// Runs `work` until the server may start an archiver, and then until the end of its current
+/// command. A command that stands still ends by its own limit.
 async fn while_no_archiver_may_start<T>(
     context: &NodeContext,
+    server: &Server,
     found: Circumstances,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let route_changes = async {
-        while route(context, found) == Route::Command {
+    let must_be_killed = async {
+        // The role is read first, because a promotion writes the files before it changes.
+        while current(context, found).may_finish(hold(server).await) {
             context.until_view_changes(ROUTE_POLL_INTERVAL).await;
+        }
+    };
+    let last_command_ends = async {
+        while current(context, found).route() == Route::Command {
+            context.until_view_changes(ROUTE_POLL_INTERVAL).await;
+        }
+        // The lock is fair, so `work` cannot start another command first.
+        tokio::select! {
+            biased;
+            turn = server.held.archiving.lock() => Some(turn),
+            () = must_be_killed => None,
         }
     };
     tokio::select! {
         biased;
-        () = route_changes => None,
+        _turn = last_command_ends => None,
         done = work => Some(done),
     }
+}
+
+/// Unreadable files count as the case in which the archiver would not wait.
+async fn hold(server: &Server) -> Hold {
+    let altered = server.auto_conf().await.map(|text| setting_in(&text, "archive_command"));
+    match (altered, is_archiver_held(server).await) {
+        (Ok(None), Ok(true)) => Hold::Written,
+        (Ok(None), Ok(false)) => Hold::Pending,
+        _ => Hold::Overridden,
+    }
+}
+
+async fn is_archiver_held(server: &Server) -> Result<bool, Problem> {
+    let server = server.clone();
+    Ok(blocking(move || server.conf_text()).await??.is_some_and(|text| text.contains(HOLD)))
 }
 
 #[cfg(test)]
@@ -197,10 +233,40 @@ mod tests {
         assert_eq!((task.run(&node.context).await, runs()), (Ok(()), 22));
     }
 
+    /// A killed command could leave a partial file in the archive.
+    #[actix::test]
+    async fn running_command_finishes_after_grant_of_lease() {
+        let command = "echo >> DIR/runs; until test -e DIR/go; do sleep 0.01; done; touch DIR/done";
+        let node = retaining_node(command).await;
+        node.install_programs();
+        let (context, file) = (&node.context, |name: &str| node.dir.path().join(name));
+        let server = context.server().expect("the node has a server");
+        let holds_archiver = async || {
+            let files = config_files::files(context, &server, None).await.expect("files");
+            files.postgresql_conf.is_some_and(|text| text.ends_with(HOLD))
+        };
+        let grant = async {
+            assert!(within(Duration::from_secs(30), || file("runs").exists()).await);
+            node.lease(1);
+            tokio::time::sleep(4 * ROUTE_POLL_INTERVAL).await;
+            assert!(holds_archiver().await);
+            fs::write(file("go"), "").expect("written");
+        };
+        let mut task = RetainedWal::default();
+        assert_eq!(tokio::join!(task.run(context), grant).0, Ok(()));
+        assert!(file("done").exists() && !holds_archiver().await);
+        assert_eq!(fs::read(file("runs")).expect("the command ran").len(), 1);
+    }
+
     /// The promoted server's archiver would run the same command at the same time.
     #[actix::test]
-    async fn command_ends_with_grant_of_lease() {
-        let node = retaining_node("echo >> DIR/runs; exec sleep 600").await;
+    async fn command_ends_with_grant_of_lease_if_archiver_cannot_be_held() {
+        let node = retaining_node("false").await;
+        let altered = format!(
+            "archive_command = 'echo >> {}/runs; exec sleep 600'",
+            node.dir.path().display()
+        );
+        fs::write(node.dir.path().join("data/postgresql.auto.conf"), altered).expect("written");
         let (mut task, runs) = (RetainedWal::default(), node.dir.path().join("runs"));
         let grant = async {
             let has_run = || fs::read(&runs).is_ok_and(|lines| !lines.is_empty());

@@ -21,7 +21,7 @@ use surus_pure::problem::{Problem, problem};
 
 /// Applies the primary's settings to a standby that is about to be promoted, so that it accepts no
 /// write with replica settings. Returns `None` and does nothing if the settings do not depend on
-/// the role.
+/// the role, and the archiver need not wait for a command of Surus.
 ///
 /// # Errors
 /// Returns an error if the files could not be written or PostgreSQL could not be reloaded.
@@ -29,7 +29,7 @@ pub async fn apply_as_primary(
     context: &NodeContext,
     server: &Server,
 ) -> Result<Option<ConfFiles>, Problem> {
-    if !context.settings().depend_on_role() {
+    if !context.settings().depend_on_role() && !server.held.is_archiving() {
         return Ok(None);
     }
     let upstream = context.flows.borrow().upstream_in_use().flatten();

@@ -42,8 +42,9 @@ pub(super) async fn findings(context: &NodeContext, server: &Server) -> Vec<Find
     if !needs_command {
         settings.remove("archive_command");
     }
-    // Surus itself clears the command until a restore is accepted.
+    // Surus itself clears the command until a restore is accepted, and while it runs the command.
     let lacks_command = needs_command
+        && !server.held.is_archiving()
         && !settings.contains_key("archive_command")
         && context.flows.borrow().cutover().is_none();
     let mut found = Vec::from_iter(lacks_command.then(no_archive_command));

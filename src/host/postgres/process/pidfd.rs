@@ -117,6 +117,8 @@ pub struct PostmasterTracker {
     state_dir: Option<PathBuf>,
     /// Lock that is held while a thread modifies the data directory.
     changing: Arc<tokio::sync::Mutex<()>>,
+    /// Lock that is held during each run of archive_command that has no time limit.
+    pub(crate) archiving: Arc<tokio::sync::Mutex<()>>,
     /// The file through which this daemon has locked the data directory.
     lock: Arc<OnceLock<File>>,
     /// Generation numbers of the configuration files: the latest allocated and the latest written.
@@ -143,6 +145,11 @@ impl PostmasterTracker {
         let permit = self.changing.clone().lock_owned().await;
         let (done, _permit) = blocking(move || (work(), permit)).await?;
         Ok(done)
+    }
+
+    /// Returns true while this daemon runs an archive_command that the archiver must wait for.
+    pub(crate) fn is_archiving(&self) -> bool {
+        self.archiving.try_lock().is_err()
     }
 
     /// Keeps the locked file open for as long as a clone of this value exists.

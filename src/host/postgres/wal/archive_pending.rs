@@ -137,6 +137,7 @@ impl Server {
         (path, name): (&str, &str),
         step: &RunningStep,
     ) -> Result<(), Problem> {
+        let _running = self.held.archiving.lock().await;
         tokio::select! {
             ran = self.archive_program(command, path, name)?.measured_by(step).run() => ran.map(drop),
             problem = step.until_stalled(INTERVAL, || COMMAND_TIMEOUT_MAX) => {

@@ -1,7 +1,28 @@
 //! Decides how retained WAL reaches the archive.
 //!
 //! PostgreSQL runs one archive_command at a time, so a command may use a fixed temporary file. Surus
-//! therefore runs the command only while the server has no archiver and is not about to start one.
+//! therefore starts the command only while the server has no archiver and is not about to start one.
+//! A killed command can leave a partial file in the archive, which the next attempt may refuse to
+//! replace. A running command therefore finishes, while an empty setting keeps the archiver idle.
+
+/// The end of postgresql.conf while Surus runs archive_command. The server accepts writes, and keeps
+/// its completed segments.
+pub const HOLD: &str = "archive_command = ''  # until Surus has archived its current file\n";
+
+/// Returns true if the files of a server must end with [`HOLD`] while Surus runs archive_command.
+pub fn needs_hold(is_primary: bool, archive_mode: Option<&str>) -> bool {
+    is_primary || archive_mode.is_some_and(|mode| mode.eq_ignore_ascii_case("always"))
+}
+
+/// The effect of [`HOLD`] on this server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Hold {
+    /// ALTER SYSTEM overrides it.
+    Overridden,
+    /// A promotion or start by Surus will write it.
+    Pending,
+    Written,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Route {
@@ -43,6 +64,15 @@ impl Circumstances {
         }
         Route::Command
     }
+
+    /// Returns true if the running command may finish. Otherwise it could overlap with the archiver.
+    pub fn may_finish(self, hold: Hold) -> bool {
+        match hold {
+            Hold::Overridden => self.route() == Route::Command,
+            Hold::Pending => self.in_recovery != Some(false),
+            Hold::Written => true,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -68,5 +98,18 @@ mod tests {
         ] {
             assert_eq!(circumstances.route(), route, "{circumstances:?}");
         }
+    }
+
+    #[test]
+    fn command_finishes_unless_archiver_could_run_meanwhile() {
+        let holds = [Hold::Overridden, Hold::Pending, Hold::Written];
+        let may_finish = |in_recovery| {
+            let elected = Circumstances { may_become_primary: true, ..Circumstances::default() };
+            holds.map(|hold| Circumstances { in_recovery, ..elected }.may_finish(hold))
+        };
+        assert_eq!(may_finish(Some(true)), [false, true, true]);
+        assert_eq!(may_finish(Some(false)), [false, false, true]);
+        assert!(needs_hold(true, Some("on")) && needs_hold(false, Some("Always")));
+        assert!(!needs_hold(false, Some("on")));
     }
 }
