@@ -20,7 +20,7 @@ use crate::postgres::conf::validate::{Scope, Subject};
 use crate::postgres::recovery::unlogged;
 use overrides::{log_overrides, operator_files, origin_limit, take_defaults};
 use refused::{hba_text, ident_text, omit_refused, raise_limits_for_data_dir};
-use sources::RoleSettings;
+use sources::{Inputs, RoleSettings};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::slots::logical;
 use surus_pure::cluster::standby_cluster::site_record;
@@ -53,7 +53,7 @@ pub use proposed::check_settings;
 pub(crate) use recovery::recovery_files;
 pub use recovery::restored;
 pub(super) use refused::omission;
-pub(crate) use sources::{StartLimits, kept_restore_command};
+pub(crate) use sources::{StartLimits, kept_restore_command, restore_command};
 pub(crate) use tls::{assess as assess_tls, await_tls_of, watch_tls};
 
 /// What a single start needs in addition to the configuration.
@@ -162,7 +162,9 @@ async fn files_in_role(
     // An empty record also overrides one that came with copied or restored files.
     parameters.insert(site_record::PARAMETER.into(), context.site_record());
     suspend_archiving(server, &mut parameters)?;
-    let inputs = sources::Inputs { settings: &settings, control: &control, verdict: &verdict };
+    let other_command = sources::other_command(&parameters, own_files.as_deref());
+    let inputs =
+        Inputs { settings: &settings, control: &control, verdict: &verdict, other_command };
     let RoleSettings { mut recovery, configured, defaults: role_defaults, target } = match standby {
         Some(upstream) => inputs.of_standby(context, server, upstream, additions.limits).await?,
         None => inputs.of_primary(context),

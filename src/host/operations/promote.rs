@@ -1,4 +1,5 @@
 //! Promotes a standby that the Raft log has designated as leader.
+mod elected_wal;
 pub mod restart;
 
 use std::convert::Infallible;
@@ -23,6 +24,7 @@ use crate::postgres::recovery::progress::Recovery;
 use surus_pure::cluster::facts::Phase;
 use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::cluster::failover::lost_wal::Evidence;
+use surus_pure::cluster::failover::lost_wal::elected::Elected;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
@@ -74,8 +76,8 @@ async fn time_limit(context: &NodeContext, server: &Server) -> Result<PromotionT
 /// is restarted without that command. A checkpoint is started afterwards but not awaited.
 ///
 /// # Errors
-/// Returns an error if the guard is not armed, the data belongs to a different cluster, or
-/// PostgreSQL stays in recovery.
+/// Returns an error if the guard is not armed, the data belongs to a different cluster, WAL has been
+/// lost since the election, or PostgreSQL stays in recovery.
 pub async fn promote(context: &Rc<NodeContext>, timeline: u32) -> Result<Report, Problem> {
     let server = context.server()?;
     guard::must_be_armed(context, own_epoch(context).await)?;
@@ -188,12 +190,13 @@ async fn leave_recovery(
     let patience = Duration::from_millis(timeouts.restore_ms);
     let mut slow_warning = pin!(warn_about_slow_restore(context, server, WARN_AFTER, patience));
     let (mut restarts, mut restart) = (PromotionRestarts::new(clock::now(), timeouts), None);
+    let elected = elected_wal::expected(context);
     loop {
-        // A failed restart is the outer error, which ends the promotion.
+        // A failed restart or lost WAL is the outer error, which ends the promotion.
         let attempt = async {
             match restart {
-                None => Ok(end_recovery(context, (server, session.take())).await),
-                Some(restart) => restart_and_promote(context, restart, timeline).await,
+                None => end_recovery(context, (server, session.take()), elected).await,
+                Some(restart) => restart_and_promote(context, restart, timeline, elected).await,
             }
         };
         let (obstacle, problem) = tokio::select! {
@@ -301,11 +304,12 @@ async fn warn_about_slow_restore(
 /// Restarts PostgreSQL and returns the result of the next promotion attempt.
 ///
 /// # Errors
-/// Returns the outer error if the restart fails.
+/// Returns the outer error if the restart fails or WAL has been lost.
 async fn restart_and_promote(
     context: &Rc<NodeContext>,
     restart: Restart,
     timeline: u32,
+    elected: Option<Elected>,
 ) -> Result<Result<(u32, Lsn), Problem>, Problem> {
     match restart {
         Restart::WithArchive => {
@@ -320,21 +324,28 @@ async fn restart_and_promote(
     }
     // The restart has removed the files of the skipped timelines and may have changed the port.
     let server = context.server()?;
-    Ok(match server.skip_timelines(timeline).await {
-        Ok(session) => end_recovery(context, (&server, session)).await,
-        Err(problem) => Err(problem),
-    })
+    match server.skip_timelines(timeline).await {
+        Ok(session) => end_recovery(context, (&server, session), elected).await,
+        Err(problem) => Ok(Err(problem)),
+    }
 }
 
 /// Promotes the standby, and terminates sessions that block replay.
+///
+/// # Errors
+/// Returns the outer error if the standby must not be promoted.
 async fn end_recovery(
     context: &Rc<NodeContext>,
     (server, session): (&Server, Option<Arc<Session>>),
-) -> Result<(u32, Lsn), Problem> {
+    elected: Option<Elected>,
+) -> Result<Result<(u32, Lsn), Problem>, Problem> {
+    if let Some(elected) = elected {
+        Box::pin(elected_wal::check(context, server, elected)).await?;
+    }
     // Check again, because the guard may have exited during the preceding queries and writes.
     guard::must_be_armed(context, lock(&context.guarding.deadline).epoch)?;
     tokio::select! {
-        promoted = server.promote(session, RECOVERY_MAX) => promoted,
+        promoted = server.promote(session, RECOVERY_MAX) => Ok(promoted),
         never = server.terminate_conflicting_sessions() => match never {},
     }
 }

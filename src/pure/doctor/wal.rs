@@ -1,5 +1,5 @@
 //! Findings about missing WAL and timeline history files.
-use super::{Finding, diagnosed, warning};
+use super::{Finding, critical, diagnosed, warning};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::state::Member;
@@ -54,6 +54,17 @@ pub fn foreign_history(files: &str, place: &str) -> Finding {
                   archiving there, remove its history files and WAL segments from the archive and \
                   from pg_wal, delete its backups, and take a new full backup";
     warning("foreign_history", text, remedy)
+}
+
+/// Returns the finding for an archived `segment` with another cluster's `system_identifier`.
+pub fn foreign_wal(segment: &str, system_identifier: &str) -> Finding {
+    let text = format!(
+        "the WAL archive contains segment {segment} of another cluster, with the system identifier \
+         {system_identifier}; standbys do not use that WAL, and a restore cannot pass it"
+    );
+    let remedy = "point archive_command and restore_command to an archive of this cluster only, or \
+                  move the other cluster's files away; then take a new full backup";
+    critical("foreign_wal", text, remedy)
 }
 
 /// Reports the segments that only `member` would archive. Its `last` report counts even after it has

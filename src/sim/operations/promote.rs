@@ -12,12 +12,14 @@ use crate::postgres::blocking::is_blocked;
 use crate::postgres::logical_slots::after_promotion;
 use crate::postgres::recovery::Blocker;
 use surus_pure::cluster::failover::lost_wal::Evidence;
+use surus_pure::cluster::failover::lost_wal::elected::Elected;
 use surus_pure::cluster::failover::promotion_progress::{PromotionTimeouts, has_led_before};
 use surus_pure::cluster::progress::Step;
 use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 use surus_pure::guard::{awaits_lease, covers};
 use surus_pure::node::promotion_restarts::{Obstacle, PromotionRestarts, Restart};
 use surus_pure::operation::{Report, StartAs};
+use surus_pure::problem::Problem;
 
 pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context) -> Progress {
     let fails = ctx.fails();
@@ -62,6 +64,9 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         if has_led(host, wanted, ctx) {
             return Done(Report::HasLed);
         }
+        if let Err(problem) = check_elected_wal(host) {
+            return Progress::Failed(problem);
+        }
         work.restarts = Some(PromotionRestarts::new(host.local(ctx), timeouts));
         // A server that waits for a hanging command replays nothing.
         if !is_blocked(host) {
@@ -74,9 +79,18 @@ pub fn promote(host: &mut Host, work: &mut Work, wanted: u32, ctx: &mut Context)
         if let Some(progress) = unless_guarded(host, ctx) {
             return progress;
         }
+        if let Err(problem) = check_elected_wal(host) {
+            return Progress::Failed(problem);
+        }
         request_promotion(host, wanted, ctx);
     }
     restart_if_blocked(host, work, ctx).unwrap_or(Again(50))
+}
+
+fn check_elected_wal(host: &Host) -> Result<(), Problem> {
+    let elected = host.daemon.as_ref().and_then(|it| Elected::of(it.core.cluster(), &host.name));
+    let Some((elected, cluster)) = elected.zip(host.postgres.cluster()) else { return Ok(()) };
+    elected.check(&host.name, (cluster.wal.timeline(), cluster.wal.lsn()))
 }
 
 /// Returns true while the environment makes every request for a promotion fail.

@@ -1,4 +1,4 @@
-//! Tests replicas whose WAL archive lacks a segment or contains another server's timeline.
+//! Tests replicas whose WAL archive lacks a segment or contains another server's WAL.
 use std::fs;
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use surus_pure::doctor::Finding;
 
 use super::origin::as_postgres;
 use crate::admin::scripts::{plain_script, scripts};
-use crate::harness::cluster::{Cluster, Spec, bin_dir, wait_until};
+use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
 use crate::harness::http;
 use crate::harness::sql::PASSWORD;
 
@@ -150,4 +150,45 @@ fn replica_without_wal_is_reported_and_built_by_next_method() {
     alter("LOGIN");
     wait_until("all rows", 180, || cluster.stored(replica).len() == 3);
     assert_eq!(copies(), before + 1);
+}
+
+/// Archives a copy of the leader's current segment with another system identifier.
+fn archive_foreign_segment(cluster: &Cluster, leader: usize, dir: &Path) -> std::path::PathBuf {
+    let node = &cluster.nodes[leader];
+    let name = node.sql("SELECT pg_walfile_name(pg_current_wal_lsn())").expect("a name");
+    let mut bytes = fs::read(node.data().join("pg_wal").join(&name)).expect("the segment exists");
+    bytes[24] ^= 1;
+    let (temporary, path) = (dir.join("temporary"), dir.join(name));
+    fs::write(&temporary, bytes).expect("write the segment");
+    cluster.chown_to_daemon_user(&temporary);
+    fs::rename(temporary, &path).expect("rename the segment");
+    path
+}
+
+/// The second segment appears too late for a periodic check. Promise P2.
+#[test]
+fn foreign_segment_is_reported_and_replaces_no_wal() {
+    let dir = scripts();
+    let Some((cluster, leader, replica)) = archiving_pair(dir.path(), json!({})) else {
+        return;
+    };
+    let foreign = archive_foreign_segment(&cluster, leader, dir.path());
+    wait_for_finding(&cluster, replica, "foreign_wal");
+    let is_suspended = || cluster.nodes[replica].sql("SHOW restore_command").as_deref() == Some("");
+    wait_until("the suspension", 30, || is_suspended() || major_version() == Some(13));
+    fs::remove_file(foreign).expect("remove the segment");
+    wait_until("restore_command", 60, || !is_suspended());
+
+    cluster.nodes[leader].column("INSERT INTO acked VALUES (1)").expect("a commit");
+    cluster.wait_same_rows();
+    archive_foreign_segment(&cluster, leader, dir.path());
+    let disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication";
+    cluster.nodes[leader].column(disconnect).expect("the leader responds");
+    let log = cluster.nodes[replica].state().join("postgresql/postgresql.log");
+    let is_rejected =
+        || fs::read_to_string(&log).is_ok_and(|text| text.contains("\narchived 00000001"));
+    wait_until("the rejection", 30, || is_rejected() || is_suspended());
+    cluster.switch_over();
+    assert_eq!(cluster.wait_settled(90), replica);
+    assert_eq!(cluster.stored(replica).len(), 1);
 }

@@ -1,4 +1,5 @@
 //! Gathers the inputs of [`WalSources::decide`], and renders the result as recovery settings.
+use super::overrides::operator_files;
 use super::refused::omit_refused;
 use super::{AWAITED_SLOTS, former_archive, tls};
 use crate::node::NodeContext;
@@ -16,8 +17,9 @@ use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::PrimaryConninfo;
 use surus_pure::postgres::format::controldata::Control;
 use surus_pure::postgres::guc::entries::Kind;
-use surus_pure::postgres::guc::inherited::RESTORE_COMMAND;
+use surus_pure::postgres::guc::inherited::{RESTORE_COMMAND, Setting};
 use surus_pure::postgres::guc::recovery::{Upstream, standby_parameters};
+use surus_pure::postgres::guc::restore_guard::guarded;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::postgres::state::Role;
 use surus_pure::postgres::version::Version;
@@ -51,6 +53,8 @@ pub(super) struct Inputs<'a> {
     pub(super) settings: &'a PostgresSettings,
     pub(super) control: &'a Control,
     pub(super) verdict: &'a SettingsCheck,
+    /// The restore_command among the parameters or in an included file.
+    pub(super) other_command: Option<String>,
 }
 
 impl Inputs<'_> {
@@ -98,7 +102,7 @@ impl Inputs<'_> {
             commands: RestoreCommands {
                 former_site: former_site.as_deref(),
                 configured: recovery.get(RESTORE_COMMAND).map(String::as_str),
-                from_copy: from_copy.as_deref(),
+                from_copy: from_copy.as_deref().or(self.other_command.as_deref()),
             },
             restrictions,
         });
@@ -108,6 +112,9 @@ impl Inputs<'_> {
         for settings in [&mut recovery, &mut configured] {
             settings.insert("primary_conninfo".into(), conninfo.clone().unwrap_or_default());
             sources.apply_to(settings);
+        }
+        if let Some(command) = recovery.get_mut(RESTORE_COMMAND) {
+            *command = guarded(command, &self.control.system_identifier);
         }
         configured.remove(RESTORE_COMMAND);
         configured.extend(configured_command.or(from_copy).map(|it| (RESTORE_COMMAND.into(), it)));
@@ -119,9 +126,12 @@ impl Inputs<'_> {
     fn restrictions(&self, context: &NodeContext, limits: StartLimits) -> Restrictions {
         let (view, timeline) = (context.view(), self.control.position().0);
         let found = context.with_standby(|supervisor, node| supervisor.restrictions(node));
+        let local = &context.seen.borrow().server;
+        let foreign = local.failures.foreign_segment.as_ref().zip(local.sql.as_ref());
+        let is_suspended = foreign.is_some_and(|(segment, sql)| segment.suspends_archive(sql));
         Restrictions {
             protects_wal: found.protects_wal,
-            bypasses_archive: found.bypasses_archive || limits.without_archive,
+            bypasses_archive: found.bypasses_archive || limits.without_archive || is_suspended,
             awaits_first_promotion: view.cluster.awaits_first_promotion(&view.own_name, timeline),
             last_timeline: limits.last_timeline,
             retries_slowly: found.retries_slowly,
@@ -162,6 +172,31 @@ fn conninfo(source: &Source, own: &Postgresql, application_name: &str, version: 
         version,
     }
     .text()
+}
+
+/// Returns the restore_command that the parameters or else the operator's `files` set.
+pub(super) fn other_command(parameters: &Parameters, files: Option<&[Setting]>) -> Option<String> {
+    let included =
+        files.and_then(|all| all.iter().rfind(|it| it.name == RESTORE_COMMAND && !it.is_auto));
+    let command = parameters.get(RESTORE_COMMAND).or(included.map(|it| &it.value));
+    command.filter(|command| !command.is_empty()).cloned()
+}
+
+/// Returns the restore_command that this member has as a standby without restrictions.
+pub(crate) async fn restore_command(
+    context: &NodeContext,
+    server: &Server,
+) -> Result<Option<String>, Problem> {
+    let (own, dynamic) = (context.postgresql()?, context.dynamic());
+    let of_section = dynamic.standby_cluster.as_ref().and_then(|it| it.restore_command.clone());
+    let command = match of_section.or_else(|| context.configured_restore_command()) {
+        None => kept_restore_command(context, &own, &dynamic)?,
+        configured => configured,
+    };
+    if command.is_some() {
+        return Ok(command);
+    }
+    Ok(other_command(&Parameters::new(), operator_files(context, server).await.as_deref()))
 }
 
 /// Returns the restore_command that came with this copy, unless its method is no longer configured.

@@ -4,6 +4,7 @@ use surus_pure::cluster::facts::Phase;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::failures::{crashed, slots_not_created};
 use surus_pure::doctor::next_start::commands::{archive_stalled, callback_failed};
+use surus_pure::doctor::wal::foreign_wal;
 
 pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
     let seen = context.seen.borrow();
@@ -16,6 +17,7 @@ pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
         failures.crash.as_deref().map(crashed),
         failures.history_not_archived.clone(),
         failures.foreign_history.clone(),
+        failures.foreign_segment.as_ref().map(|it| foreign_wal(&it.name, &it.system_identifier)),
         failures.physical_slots.as_deref().map(slots_not_created),
         failures.logical_slots.as_deref().map(slots_not_created),
         context.rest.handle.files().is_archive_failing.then(archive_stalled),

@@ -10,6 +10,7 @@ use surus_pure::doctor::next_start::commands::{
 };
 use surus_pure::doctor::next_start::unchecked;
 use surus_pure::doctor::preflight::{Action, Entry, Obstacle, Report};
+use surus_pure::postgres::guc::restore_guard::unguarded;
 use surus_pure::postgres::guc::settings::{Parameters, parameter_text};
 use surus_pure::problem::{Problem, problem};
 
@@ -91,6 +92,7 @@ async fn current_settings(server: &Server) -> Result<Parameters, Problem> {
                  WHERE pg_catalog.pg_is_in_recovery()";
     let running = session.value(query).await?.filter(|command| !command.is_empty());
     settings.extend(running.map(|command| ("restore_command".into(), command)));
+    settings.entry("restore_command".into()).and_modify(|command| *command = unguarded(command));
     Ok(settings)
 }
 

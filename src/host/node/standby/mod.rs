@@ -1,6 +1,7 @@
 //! Keeps a standby replicating: detects and repairs stalled recovery.
 pub(crate) mod check;
 pub(crate) mod foreign_history;
+pub(crate) mod foreign_wal;
 pub(crate) mod held_replay;
 pub(crate) mod observer;
 pub mod paused_replay;

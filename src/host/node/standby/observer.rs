@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::check::Runner;
 use super::foreign_history::TimelineCheck;
+use super::foreign_wal::SegmentCheck;
 use super::held_replay::HeldReplayCheck;
 use super::protected_wal::{FindingFile, WalComparison};
 use super::recovery::RecoveryWatch;
@@ -37,6 +38,7 @@ pub(crate) struct StandbyObserver {
     history: Runner<HistoryCheck>,
     recovery: Runner<RecoveryWatch>,
     removed_wal: Runner<RemovedWalCheck>,
+    segments: Runner<SegmentCheck>,
     source: Runner<SourceCheck>,
     streaming: Runner<StreamingCheck>,
     timelines: Runner<TimelineCheck>,
@@ -59,6 +61,7 @@ impl Task for StandbyObserver {
         self.history.start_if_due(context);
         self.recovery.start_if_due(context);
         self.removed_wal.start_if_due(context);
+        self.segments.start_if_due(context);
         self.source.start_if_due(context);
         self.streaming.start_if_due(context);
         self.timelines.start_if_due(context);

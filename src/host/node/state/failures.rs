@@ -6,6 +6,7 @@ use surus_pure::cluster::sync::confirmation::Confirmations;
 use surus_pure::doctor::Finding;
 use surus_pure::dump::first_failures::Moment;
 use surus_pure::node::source_check::fault::Reported;
+use surus_pure::node::standby::foreign_wal::ForeignSegment;
 
 /// How long PostgreSQL must run after a crash before the crash is forgotten, in ms. A server in a
 /// crash loop can be healthy for a moment after each start.
@@ -40,6 +41,8 @@ pub(crate) struct Failures {
     pub history_not_archived: Option<Finding>,
     /// Set if the last check found a history file of another server.
     pub foreign_history: Option<Finding>,
+    /// Set if the last check found a segment of another cluster in the archive.
+    pub foreign_segment: Option<ForeignSegment>,
     /// PostgreSQL's errors, while it refuses to create physical slots.
     pub physical_slots: Option<String>,
     /// PostgreSQL's errors, while it refuses to create logical slots on this primary.

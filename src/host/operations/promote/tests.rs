@@ -197,7 +197,7 @@ async fn promotion_checks_for_conflicting_sessions() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     tokio::select! {
-        ended = end_recovery(&node.context, (&server, None)) => panic!("recovery must still be running: {ended:?}"),
+        ended = end_recovery(&node.context, (&server, None), None) => panic!("recovery must still be running: {ended:?}"),
         () = until_queried(queries) => {}
     }
 }

@@ -12,7 +12,7 @@ use crate::postgres::recovery::timelines::name;
 use surus_pure::cluster::facts::wait::CommandKind;
 use surus_pure::node::source_check::archive::Answer;
 use surus_pure::node::standby::recovery_timeline::History;
-use surus_pure::postgres::wal::archived::{Archived, compare};
+use surus_pure::postgres::wal::archived::{Archived, compare, identifier_in};
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::postgres::wal::{
     Segment, expand_archive_command, file_name, timeline_history, without_restartpoint,
@@ -64,6 +64,24 @@ impl Server {
         let exists =
             |server: &Server, path: &Path| server.files().exists(path).map(|it| it.then_some(()));
         Ok(self.fetch_from_archive(command, segment, timeout, exists).await?.err())
+    }
+
+    /// Returns the system identifier in the archive's `segment`, or `None` if the restore `command`
+    /// provides no segment with a header.
+    ///
+    /// # Errors
+    /// Returns an error if the command cannot be run, is killed or times out.
+    pub(crate) async fn archived_identifier(
+        &self,
+        command: &str,
+        segment: &str,
+        timeout: Duration,
+    ) -> Result<Option<String>, Problem> {
+        let read = |server: &Server, path: &Path| {
+            identifier_in(&server.wal(), &path.file_name().unwrap_or_default().to_string_lossy())
+        };
+        let found = self.fetch_from_archive(command, segment, timeout, read).await?;
+        Ok(found.ok().filter(|identifier| *identifier != 0).map(|it| it.to_string()))
     }
 
     /// Requests a history file or a segment with the restore `command`, and discards the file.

@@ -6,6 +6,8 @@ use std::path::Path;
 
 use crate::os::procfs::blocking;
 use crate::postgres::{Server, Wal};
+use surus_pure::postgres::delta::control_file;
+use surus_pure::postgres::wal::archived::OwnSegments;
 use surus_pure::postgres::wal::continuity;
 use surus_pure::postgres::wal::position::{Reader, Segments};
 use surus_pure::problem::{Problem, ResultExt};
@@ -18,13 +20,18 @@ impl Server {
     pub(crate) async fn read_wal<T: Send + 'static>(
         &self,
         (timeline, segment_bytes): (u32, u64),
-        work: impl FnOnce(&Reader<'_, Wal<'_>>) -> Result<T, Problem> + Send + 'static,
+        work: impl FnOnce(&Reader<'_, OwnSegments<Wal<'_>>>) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let server = self.clone();
         blocking(move || {
             let history = server.own_history(timeline)?.unwrap_or_default();
             let path = continuity::Path::new(timeline, &history, segment_bytes);
-            work(&Reader { path, segments: &server.wal() })
+            let control = server.files().read_bytes(&server.data_dir.join(control_file::PATH))?;
+            // The identifier is the first field in every version.
+            let system_identifier =
+                control.and_then(|it| Some(u64::from_ne_bytes(*it.first_chunk()?)));
+            let segments = &OwnSegments { files: server.wal(), system_identifier };
+            work(&Reader { path, segments })
         })
         .await?
     }

@@ -29,7 +29,7 @@ impl Server {
         let first = self.wal().segment_path(fork.next, replayed, segment_bytes);
         self.read_wal((fork.switch.timeline, segment_bytes), move |old| {
             let is_long = old.complete_end(old.path.segment_end(replayed))? == replayed;
-            let leaves_gap = is_long && !old.segments.files().exists(&first)?;
+            let leaves_gap = is_long && !old.segments.files.files().exists(&first)?;
             Ok(old.has_record_at(replayed)?.then_some((fork, leaves_gap)))
         })
         .await

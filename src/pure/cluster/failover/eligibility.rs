@@ -228,6 +228,7 @@ pub fn eligible(
     let (effective_timeline, position) =
         effective_position(election, candidate.member, timeline, position)?;
     check_same_cluster(election, facts)?;
+    check_elected_wal(election, candidate.member, (effective_timeline, position))?;
     let holds_all = check_synchronous(election, all, candidate, (effective_timeline, position))?;
     if election.wants(candidate.member) && election.forced && is_ahead(facts, election.cluster) {
         return Ok((effective_timeline, position));
@@ -266,6 +267,21 @@ fn has_other_history(election: &Election, member: &Member, facts: &Facts) -> boo
     let is_exempt = election.wants(member) && election.forced && !is_overwritten
         || election.is_standby_cluster();
     !is_exempt && must_be_named(facts, election.cluster)
+}
+
+/// Only a failover that names the member accepts the loss of WAL for which it was elected (P2).
+fn check_elected_wal(
+    election: &Election,
+    member: &Member,
+    (timeline, position): EffectivePosition,
+) -> Result<(), Ineligible> {
+    match reverted::lost_since_election(election, &member.name, (timeline, position)) {
+        Some(elected) if !(election.wants(member) && election.forced) => {
+            let lag_bytes = elected.lsn.since(position);
+            Err(Ineligible::LostSinceElection { timeline, position, lag_bytes })
+        }
+        _ => Ok(()),
+    }
 }
 
 fn check_same_cluster(election: &Election, facts: &Facts) -> Result<(), Ineligible> {

@@ -3,6 +3,8 @@
 //! A primary reports and sends only flushed WAL, so no crash leaves it behind such a position. A
 //! primary that is behind one must not continue its timeline, because it would write different
 //! records at LSNs that its standbys already have. It also no longer has every commit (P2).
+pub mod elected;
+
 use crate::cluster::consistency::has_misleading_position;
 use crate::cluster::facts::{DataDirectory, Facts};
 use crate::cluster::state::{ClusterState, Purpose};

@@ -1,6 +1,7 @@
 //! The rules for a server in recovery, which is a replica or a standby leader.
 pub mod archive_bypass;
 pub mod catch_up;
+pub mod foreign_wal;
 pub mod held_replay;
 pub mod observed;
 pub mod paused_replay;

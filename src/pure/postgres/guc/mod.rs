@@ -6,6 +6,7 @@ pub mod managed;
 pub mod overrides;
 pub mod recovery;
 pub mod recovery_target;
+pub mod restore_guard;
 pub mod session_options;
 pub mod settings;
 pub mod startup_checks;

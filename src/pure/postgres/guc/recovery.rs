@@ -8,6 +8,7 @@ use std::str::Bytes;
 use serde_json::{Map, Value};
 
 use super::recovery_target::PARAMETERS as TARGETS;
+use super::restore_guard::unguarded;
 use super::settings::Parameters;
 use crate::config::value::scalar::{python_truth, text_of_setting};
 use crate::config::{CustomMethod, PostgresSettings, StandbyCluster};
@@ -256,7 +257,8 @@ pub fn describe_target(method: &CustomMethod, auto_conf: &str) -> String {
 }
 
 /// Returns the value of the last line that sets `name`, parsed as PostgreSQL does. Quotes and
-/// comments are removed, and case is preserved. This is the only parser for such lines.
+/// comments are removed, and case is preserved. This is the only parser for such lines. It returns
+/// a restore_command without the guard that Surus has added.
 pub fn setting_in(text: &str, name: &str) -> Option<String> {
     let of_line = |line: &str| {
         let (key, rest) = split_name(line);
@@ -265,7 +267,8 @@ pub fn setting_in(text: &str, name: &str) -> Option<String> {
         let read = value.strip_prefix('\'').map_or_else(plain, unquoted);
         key.eq_ignore_ascii_case(name).then_some(read)
     };
-    text.lines().rev().find_map(of_line)
+    let value = text.lines().rev().find_map(of_line)?;
+    Some(if name == "restore_command" { unguarded(&value) } else { value })
 }
 
 /// Splits a line into the setting name and the rest. The name is empty for a comment line.

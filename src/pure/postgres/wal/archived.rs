@@ -9,6 +9,31 @@ use crate::problem::Problem;
 /// The offset of `xlp_sysid` in the first page of a segment.
 const SYSTEM_IDENTIFIER_AT: u64 = 24;
 
+/// Returns the system identifier in the header of a segment, or `None` if the file is too short.
+///
+/// # Errors
+/// Returns an error if the file cannot be read.
+pub fn identifier_in(files: &impl Segments, file: &str) -> Result<Option<u64>, Problem> {
+    let mut bytes = [0; 8];
+    Ok(files.read(file, SYSTEM_IDENTIFIER_AT, &mut bytes)?.then(|| u64::from_ne_bytes(bytes)))
+}
+
+/// The segment files of a server, in which those of other clusters count as missing.
+pub struct OwnSegments<S> {
+    pub files: S,
+    /// The identifier in the control file, or `None` if there is no such file.
+    pub system_identifier: Option<u64>,
+}
+
+impl<S: Segments> Segments for OwnSegments<S> {
+    fn read(&self, file: &str, offset: u64, buffer: &mut [u8]) -> Result<bool, Problem> {
+        // A preallocated file has no identifier.
+        let found = identifier_in(&self.files, file)?.filter(|found| *found != 0);
+        let is_foreign = found.zip(self.system_identifier).is_some_and(|(it, own)| it != own);
+        Ok(!is_foreign && self.files.read(file, offset, buffer)?)
+    }
+}
+
 /// The relation of an archived segment to the local WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Archived {
@@ -30,10 +55,7 @@ pub fn compare(
     fetched: &str,
     system_identifier: &str,
 ) -> Result<Archived, Problem> {
-    let mut identifier = [0; 8];
-    if files.read(fetched, SYSTEM_IDENTIFIER_AT, &mut identifier)?
-        && u64::from_ne_bytes(identifier).to_string() != system_identifier
-    {
+    if identifier_in(files, fetched)?.is_some_and(|found| found.to_string() != system_identifier) {
         return Ok(Archived::Conflicting);
     }
     let local = file_name(segment.timeline, segment.begin, segment.bytes());
@@ -103,5 +125,13 @@ mod tests {
             assert_eq!(found, Ok(expected), "{local}, {fetched}");
         }
         assert_eq!(compare(&Pages("", "a"), SEGMENT, "fetched", "8"), Ok(Archived::Conflicting));
+    }
+
+    #[test]
+    fn segment_of_another_cluster_counts_as_missing() {
+        let exists = |system_identifier| {
+            OwnSegments { files: Pages("a", ""), system_identifier }.read("local", 0, &mut [])
+        };
+        assert_eq!([Some(7), Some(8), None].map(exists), [Ok(true), Ok(false), Ok(true)]);
     }
 }

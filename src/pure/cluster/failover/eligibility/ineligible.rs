@@ -109,6 +109,15 @@ pub enum Ineligible {
         /// Bytes of its own WAL that the member lacks.
         lag_bytes: u64,
     },
+    /// The member lacks WAL that it had when it was last elected.
+    LostSinceElection {
+        /// The member's timeline.
+        timeline: u32,
+        /// The member's LSN on that timeline.
+        position: Lsn,
+        /// Bytes of that WAL that the member lacks.
+        lag_bytes: u64,
+    },
     /// The member has not received all WAL that the last leader had before its promotion.
     BelowFloor {
         /// The member's timeline.
@@ -179,6 +188,7 @@ impl fmt::Display for Ineligible {
             Ineligible::BehindAnother { .. } => "has less WAL than another synchronous member",
             Ineligible::Lags { .. } => "lags more than maximum_lag_on_failover",
             Ineligible::LostWal { .. } => "lacks WAL that it wrote as the primary",
+            Ineligible::LostSinceElection { .. } => "has lost WAL since its last election",
             Ineligible::BelowFloor { .. } => "lacks WAL that the last leader had at its promotion",
             Ineligible::OlderTimeline { .. } => "is on an older timeline (check_timeline)",
         })
@@ -214,6 +224,7 @@ impl Ineligible {
             }
             Ineligible::Lags { timeline, position, lag_bytes }
             | Ineligible::LostWal { timeline, position, lag_bytes }
+            | Ineligible::LostSinceElection { timeline, position, lag_bytes }
             | Ineligible::BelowFloor { timeline, position, lag_bytes }
             | Ineligible::OlderTimeline { timeline, position, lag_bytes } => {
                 format!("timeline={timeline} position={position} lag_bytes={lag_bytes}")

@@ -1,7 +1,7 @@
 //! Eligibility under quorum commit, where the Raft log guarantees that all but `quorum` members of
 //! the synchronous set hold every acknowledged commit.
 use super::position::{effective_position, position_on_leader_history};
-use super::reverted::lost_bytes;
+use super::reverted::{lost_bytes, lost_since_election};
 use super::{Candidate, EffectivePosition, Election, Ineligible};
 use crate::cluster::consistency::has_misleading_position;
 use crate::cluster::facts::Facts;
@@ -30,8 +30,13 @@ pub(super) fn holds_everything(
         let (member, facts) = reported(name).filter(|(_, facts)| has_detached(sync, facts))?;
         position(election, sync, member, facts)
     };
+    // A standby may have confirmed commits in the WAL that it has lost since its election.
+    let confirmed = |name: &String| {
+        let at = position(name)?;
+        Some(lost_since_election(election, name, at).map_or(at, |it| (it.timeline, it.lsn)))
+    };
     let positions: Vec<(&String, EffectivePosition)> =
-        sync.sync_standby.iter().filter_map(|name| Some((name, position(name)?))).collect();
+        sync.sync_standby.iter().filter_map(|name| Some((name, confirmed(name)?))).collect();
     let (answered, needed) = (positions.len(), sync.quorum as usize + 1);
     // A running leader sends its remaining WAL before its shutdown completes.
     let leader = position(&sync.leader).filter(|_| !election.leader_runs);

@@ -1,5 +1,7 @@
-//! Recognizes a last primary that has lost WAL, and so cannot be assumed to have every commit.
-use super::{Candidate, Election};
+//! Recognizes a last primary or an elected member that has lost WAL, and so cannot be assumed to have
+//! every commit.
+use super::{Candidate, EffectivePosition, Election};
+use crate::cluster::failover::lost_wal::elected::Elected;
 use crate::cluster::failover::lost_wal::standby_position;
 use crate::postgres::wal::PAGE_BYTES;
 use crate::postgres::wal::lsn::Lsn;
@@ -19,6 +21,19 @@ pub(super) fn lost_bytes(election: &Election, all: &[Candidate], name: &str, pos
     let reported =
         election.led_on.map(|_| election.optime).filter(|at| !at.0.is_multiple_of(PAGE_BYTES));
     received.chain(reported).max().map_or(0, |written| written.since(position))
+}
+
+/// Returns the position for which a member was elected, if its WAL now ends before it. That no longer
+/// matters once a later timeline has begun, or if no other member has PostgreSQL.
+pub(super) fn lost_since_election(
+    election: &Election,
+    name: &str,
+    position: EffectivePosition,
+) -> Option<Elected> {
+    let elected = Elected::of(election.cluster, name).filter(|it| it.lost_bytes(position) > 0)?;
+    let current = election.timeline.max(election.timelines.newest().unwrap_or(0));
+    let has_others = election.cluster.members.values().any(|it| it.name != name && !it.witness);
+    (has_others && elected.timeline >= current).then_some(elected)
 }
 
 /// Returns the timeline that the leader of the synchronous set has written, if no daemon remembers

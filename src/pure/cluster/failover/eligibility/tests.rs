@@ -322,3 +322,37 @@ fn member_with_another_sort_order_must_be_named_unless_it_only_follows() {
     case.dynamic.leaves_standby = true;
     assert_eq!(case.evaluate(), Err(Ineligible::SortsDifferently));
 }
+
+/// Promise P2.
+#[test]
+fn member_that_lost_wal_since_its_election_must_be_named() {
+    use crate::cluster::state::{Decision, MemberVerdict};
+    let elected_at = |timeline, lsn| {
+        let (member, outcome) = (String::from("b"), String::from("chosen"));
+        let mut chosen =
+            MemberVerdict { member, outcome, rule: String::new(), inputs: String::new() };
+        chosen.add_position(timeline, Lsn(lsn));
+        let (winner, reason, at) = (Some("b".into()), String::new(), String::new());
+        let mut case = healthy();
+        case.cluster.decisions.push(Decision {
+            epoch: 1,
+            winner,
+            reason,
+            verdicts: vec![chosen],
+            at,
+        });
+        case.cluster.members.insert(1, Member { name: "a".into(), ..Member::default() });
+        case
+    };
+    let mut case = elected_at(3, 5_000_008);
+    let lost =
+        Ineligible::LostSinceElection { timeline: 3, position: Lsn(5_000_000), lag_bytes: 8 };
+    assert_eq!(case.evaluate(), Err(lost));
+    (case.wanted, case.forced) = (true, true);
+    assert!(case.evaluate().is_ok());
+    assert!(elected_at(3, 5_000_000).evaluate().is_ok());
+    assert!(elected_at(2, 5_000_008).evaluate().is_ok(), "a later timeline has begun");
+    let mut alone = elected_at(3, 5_000_008);
+    alone.cluster.members.clear();
+    assert!(alone.evaluate().is_ok());
+}
