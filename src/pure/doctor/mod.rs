@@ -132,6 +132,7 @@ pub(crate) fn cluster_findings(snapshot: &Snapshot) -> Vec<Finding> {
     found.extend(remote::findings(snapshot));
     found.extend(logical_slots::findings(snapshot));
     found.extend(logical_slots::left_behind(snapshot));
+    found.extend(wal::skipped_timeline(snapshot));
     found.extend(sites::findings(snapshot));
     found.extend(disk::of_witnesses(snapshot));
     found.extend(pooler::findings(snapshot));

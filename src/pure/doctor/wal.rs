@@ -1,5 +1,8 @@
 //! Findings about missing WAL and timeline history files.
+mod streamed;
+
 use super::{Finding, critical, diagnosed, warning};
+use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::failure::FailureKind;
 use crate::cluster::state::Member;
@@ -65,6 +68,14 @@ pub fn foreign_wal(segment: &str, system_identifier: &str) -> Finding {
     let remedy = "point archive_command and restore_command to an archive of this cluster only, or \
                   move the other cluster's files away; then take a new full backup";
     critical("foreign_wal", text, remedy)
+}
+
+/// Reports the streaming archivers that lack the history file of a skipped timeline ID.
+pub(super) fn skipped_timeline(snapshot: &Snapshot) -> Vec<Finding> {
+    let Some(facts) = snapshot.primary_facts() else { return Vec::new() };
+    let backup_at = None;
+    let report = |sql| streamed::findings(&snapshot.view.cluster, sql, backup_at);
+    valid_sql_facts(facts).map(report).unwrap_or_default()
 }
 
 /// Reports the segments that only `member` would archive. Its `last` report counts even after it has

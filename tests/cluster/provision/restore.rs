@@ -171,3 +171,28 @@ fn recovery_continues_to_target_after_wal_raises_limit() {
     assert_eq!((rows(&cluster).as_deref(), runs(dir.path(), "restore")), (Some("1,2,3,4"), 1));
     assert_eq!(cluster.timeline(0), 2);
 }
+
+/// An archive of pg_receivewal has no history file for a skipped timeline ID.
+#[test]
+fn restore_follows_timeline_beyond_missing_history_file() {
+    let dir = scripts();
+    let Some(origin) = Origin::plain(31_290) else { return };
+    fs::write(origin.data().join("pg_wal/00000002.history"), "# skipped\n").expect("written");
+    fs::write(origin.data().join("recovery.signal"), "").expect("written");
+    let settings =
+        "restore_command = false\nrecovery_target_timeline = current\nhot_standby = off\n";
+    fs::write(origin.data().join("postgresql.auto.conf"), settings).expect("written");
+    origin.start();
+    let pid_file = origin.data().join("postmaster.pid");
+    wait_until("the promotion", 30, || {
+        fs::read_to_string(&pid_file).is_ok_and(|text| text.contains("\nready"))
+    });
+    origin.sql("INSERT INTO t VALUES (4); SELECT pg_switch_wal()");
+    origin.stop();
+    assert!(!origin.archive().join("00000002.history").exists());
+    let pitr = method(&origin, (dir.path(), "pitr"), "", json!({}));
+    let Some(cluster) = started(json!({"method": "pitr", "pitr": pitr})) else { return };
+    wait_until("the node to become leader", 120, || leads(&cluster));
+    assert_eq!(rows(&cluster).as_deref(), Some("1,2,3,4"));
+    assert_eq!(cluster.timeline(0), 4);
+}

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::inherited::{exclude_files_of_node, override_inherited, read};
 use super::recovery::files_for_manual_restore;
+use super::sources::restore_command;
 use crate::node::state::copy_id;
 use crate::node::{NodeContext, source};
 use crate::os::procfs::blocking;
@@ -14,6 +15,7 @@ use surus_pure::config::FAST_STOP_MS_MAX;
 use surus_pure::node::start::new_data::{NewData, Preparation, RestoredBackup};
 use surus_pure::operation::{Source, StopMode};
 use surus_pure::postgres::guc::inherited::{Own, RESTORE_COMMAND, Setting, requested_recovery};
+use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::recovery_target::PARAMETERS as TARGETS;
 use surus_pure::postgres::guc::settings::Parameters;
 use surus_pure::problem::{Problem, problem};
@@ -23,6 +25,8 @@ use surus_pure::quoting::ctl;
 const MEMBER_QUERY: &str = "SELECT pg_catalog.lower(name), setting \
     FROM pg_catalog.pg_file_settings \
     UNION ALL SELECT 'data_directory_mode', pg_catalog.current_setting('data_directory_mode')";
+/// Timeout for one run of restore_command before a start that an election may be waiting for.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The procedure that replaces an existing cluster with a restored backup.
 const NEW_CLUSTER: &str = "stop all daemons, run `surus ctl remove` on every node, move the other \
     members' data directories away, and start the daemons again";
@@ -74,6 +78,12 @@ async fn prepare_standby(
         }
     }
     recovery.retain(|name, _| name == RESTORE_COMMAND);
+    // An upstream sends the history files of skipped timeline IDs.
+    if upstream.is_none()
+        && let Some(command) = restore_command(context, server).await?
+    {
+        Box::pin(server.bridge_skipped_timelines(&command, HISTORY_TIMEOUT)).await?;
+    }
     let of_member = match upstream.filter(|source| !source.is_remote()) {
         Some(member) => settings_of(context, member).await,
         None => None,
@@ -171,6 +181,10 @@ async fn recover(
     let Some(notice) = backup.recovery_notice()? else { return Ok(()) };
     tracing::info!("{notice}");
     context.report_restored_backup(notice.to_owned());
+    let generated = files.postgresql_conf.as_deref().and_then(|it| setting_in(it, RESTORE_COMMAND));
+    if let Some(command) = server.restore_command_of_tool().await?.or(generated) {
+        Box::pin(server.bridge_skipped_timelines(&command, Duration::MAX)).await?;
+    }
     may_write()?;
     server.start(&files, Duration::MAX, Ready::ReadWrite).await?;
     server.stop(StopMode::Fast, Some(Duration::from_millis(FAST_STOP_MS_MAX))).await.map(drop)

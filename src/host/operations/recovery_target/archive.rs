@@ -37,7 +37,7 @@ pub(super) async fn setting(
 /// The WAL archive that restore_command reads.
 pub(super) struct Archive<'a> {
     server: &'a Server,
-    command: String,
+    pub command: String,
 }
 
 impl<'a> Archive<'a> {
@@ -79,7 +79,12 @@ impl<'a> Archive<'a> {
         };
         let mut selected = (backup.timeline, backup.redo);
         for timeline in candidates {
-            let Ok(text) = self.fetch(&format!("{timeline:08X}.history")).await? else { break };
+            // Like PostgreSQL, continue in pg_wal, which has the placeholders of skipped IDs.
+            let text = match self.fetch(&format!("{timeline:08X}.history")).await? {
+                Ok(text) => Some(text),
+                Err(_) => self.server.wal().history_text(timeline)?,
+            };
+            let Some(text) = text else { break };
             if let Some(switch) = timeline_history::parse(&text)?.last() {
                 selected = (timeline, switch.at.max(backup.redo));
             }

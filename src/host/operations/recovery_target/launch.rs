@@ -1,4 +1,6 @@
 //! Checks a restored backup before its recovery starts, and examines a recovery that has exited.
+use std::time::Duration;
+
 use super::archive::{Archive, setting};
 use super::options::with_options;
 use crate::node::NodeContext;
@@ -48,10 +50,12 @@ pub(crate) async fn check_before_start(
         }
     }
     record.must_reach_end = record.target.is_none() && !is_standby;
-    if record.must_reach_end
-        && let Some(archive) = Archive::of(server, arguments).await?
-    {
-        let timeline = setting(server, arguments, "recovery_target_timeline").await?;
+    let archive = Archive::of(server, arguments).await?;
+    let timeline = setting(server, arguments, "recovery_target_timeline").await?;
+    if let Some(archive) = archive.as_ref().filter(|_| timeline == "latest") {
+        Box::pin(server.bridge_skipped_timelines(&archive.command, Duration::MAX)).await?;
+    }
+    if let Some(archive) = archive.filter(|_| record.must_reach_end) {
         record.archived = archive.last_segment(&record.backup, &timeline).await?;
         if record.archived.is_none()
             && let Some(failure) = archive.failure(&record.backup).await?

@@ -10,5 +10,6 @@ mod own_timeline;
 mod position;
 pub mod prune;
 mod same_wal;
+mod skipped_timelines;
 pub(crate) mod timeline_fork;
 mod unfinished_timeline;

@@ -5,4 +5,5 @@ pub mod disk_space;
 pub mod manual_backup;
 pub mod missing_wal;
 pub mod server_log;
+pub mod skipped_timelines;
 pub mod unfinished_timeline;
