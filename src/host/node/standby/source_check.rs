@@ -23,6 +23,7 @@ use surus_pure::node::source_check::archive::{
 use surus_pure::node::source_check::fault::Reported;
 use surus_pure::node::source_check::{Checks, Replayed};
 use surus_pure::operation::Source;
+use surus_pure::postgres::guc::restore_guard::unguarded;
 use surus_pure::postgres::restore::missing_wal::may_sample;
 use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
@@ -131,7 +132,7 @@ impl SourceCheck {
         if recovery.position != position || !is_waiting && fetching_ms < LONG_FETCH_MS {
             return Ok(());
         }
-        if !may_sample(&recovery.command) {
+        if !may_sample(&unguarded(&recovery.command)) {
             self.checks.postpone(now);
             return Ok(());
         }

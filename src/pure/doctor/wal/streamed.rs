@@ -10,8 +10,8 @@ use crate::doctor::{Finding, warning};
 use crate::postgres::slot::slot_name;
 use crate::postgres::wal::lsn::Lsn;
 
-/// Returns one finding for each streaming archiver of `primary`, unless the last backup, at the Unix
-/// time `backup_at`, follows the last skipped ID.
+/// Returns one finding for each streaming archiver of `primary`, unless the last backup, at the
+/// Unix time `backup_at`, follows the last skipped ID.
 pub(super) fn findings(
     cluster: &ClusterState,
     primary: &SqlFacts,
@@ -39,8 +39,8 @@ pub(super) fn findings(
     slots.map(report).collect()
 }
 
-/// Returns the newest ID below `timeline` that is not its ancestor, and the Unix time of the promotion
-/// that skipped it. Backups from before a cutover are of no use for the timelines after it.
+/// Returns the newest ID below `timeline` that is not its ancestor, and the Unix time of the
+/// promotion that skipped it. A backup from before a cutover is of no use for later timelines.
 fn last_skip(cluster: &ClusterState, timeline: u32) -> Option<(u32, i64)> {
     let mut child = timeline;
     for parent in cluster.timelines.history_of(timeline).into_iter().rev() {

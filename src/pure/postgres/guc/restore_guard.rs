@@ -8,7 +8,10 @@ use crate::quoting::shell_word;
 
 /// Reads `xlp_sysid`. A history file and a missing or short file are left to PostgreSQL. The text
 /// is one line, because pg_rewind reads no more.
-const BEFORE_IDENTIFIER: &str = r#"surus_wal="%p"; trap 'case %f:$(od -An -j24 -N8 -tu8 "$surus_wal" 2>/dev/null) in *.*|*:|*" "#;
+const BEFORE_IDENTIFIER: &str = concat!(
+    r#"surus_wal="%p"; trap 'case %f:$(od -An -j24 -N8 -tu8 "$surus_wal" 2>/dev/null) "#,
+    r#"in *.*|*:|*" "#
+);
 const AFTER_IDENTIFIER: &str = concat!(
     r#"") ;; *) rm -f "$surus_wal"; echo "archived %f is not WAL of this cluster" >&2; exit 1;; "#,
     "esac' EXIT; "

@@ -2,8 +2,8 @@
 //!
 //! PostgreSQL's search for the latest timeline ends at the first ID without a history file. A
 //! promotion can skip IDs, and pg_receivewal fetches only the histories of the timelines that it
-//! streams. A recovery from such an archive would succeed without the later commits. The search also
-//! reads pg_wal, so placeholders there lead it across the gap.
+//! streams. A recovery from such an archive would succeed without the later commits. The search
+//! also reads pg_wal, so placeholders there lead it across the gap.
 use super::ancestry;
 use super::backup::Backup;
 use crate::postgres::wal::timeline_history;

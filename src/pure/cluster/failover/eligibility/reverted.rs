@@ -1,5 +1,5 @@
-//! Recognizes a last primary or an elected member that has lost WAL, and so cannot be assumed to have
-//! every commit.
+//! Recognizes a last primary or an elected member that has lost WAL, and so cannot be assumed to
+//! have every commit.
 use super::{Candidate, EffectivePosition, Election};
 use crate::cluster::failover::lost_wal::elected::Elected;
 use crate::cluster::failover::lost_wal::standby_position;
@@ -23,8 +23,8 @@ pub(super) fn lost_bytes(election: &Election, all: &[Candidate], name: &str, pos
     received.chain(reported).max().map_or(0, |written| written.since(position))
 }
 
-/// Returns the position for which a member was elected, if its WAL now ends before it. That no longer
-/// matters once a later timeline has begun, or if no other member has PostgreSQL.
+/// Returns the position for which a member was elected, if its WAL now ends before it. That no
+/// longer matters once a later timeline has begun, or if no other member has PostgreSQL.
 pub(super) fn lost_since_election(
     election: &Election,
     name: &str,
