@@ -78,6 +78,8 @@ pub(crate) const LOCATIONS: &str = "locations";
 pub(crate) const LINKS: &str = "own.links";
 /// This node's TLS files from the data directory before it was replaced.
 pub(crate) const TLS_FILES: &str = "own-certificate";
+/// The directory with PostgreSQL's generated certificate, and with those of the members.
+pub(crate) const TLS: &str = "tls";
 /// The directory with this node's configuration files during a restore.
 pub(crate) const MEMBER_FILES: &str = "own-files";
 /// Exists while the files in `config_dir` come from an unfinished bootstrap.

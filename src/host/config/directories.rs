@@ -10,6 +10,7 @@ use crate::os::fs::{Files, create_dirs};
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::process::backends::real_path;
+use crate::state_files::{SETTINGS_TRIAL, TLS};
 use surus_pure::config::{Config, Dynamic, PostgresSettings, Postgresql, effective, overlap};
 use surus_pure::postgres::guc::settings::directories;
 use surus_pure::postgres::state::Role;
@@ -137,8 +138,9 @@ fn make_for(dir: &Path, account: &Account) -> std::io::Result<()> {
 fn reject_foreign_data(dir: &Path) -> std::io::Result<()> {
     for entry in std::fs::read_dir(dir)? {
         let path = entry?.path();
-        // Surus uses the `settings` subdirectory to validate settings.
-        let is_foreign = !path.ends_with("settings") && path.symlink_metadata()?.is_dir();
+        // Surus creates the contents of these subdirectories again.
+        let is_own = [SETTINGS_TRIAL, TLS].iter().any(|name| path.ends_with(name));
+        let is_foreign = !is_own && path.symlink_metadata()?.is_dir();
         if is_foreign && std::fs::read_dir(&path)?.next().is_some() {
             let what = "does not belong to Surus; move it away or specify another raft.data_dir";
             return Err(std::io::Error::other(format!("{} {what}", path.display())));
@@ -244,7 +246,9 @@ mod tests {
             let account = Account::by_name("nobody").expect("the OS user exists");
             let home = tempfile::tempdir().expect("a directory");
             let [own, theirs] = ["own", "theirs"].map(|name| home.path().join(name));
-            fs::create_dir_all(own.join("directory")).expect("mkdir");
+            for name in ["directory", "tls/members"] {
+                fs::create_dir_all(own.join(name)).expect("mkdir");
+            }
             let state_file = own.join("note");
             for file in [&state_file, &theirs] {
                 fs::write(file, "").expect("written");

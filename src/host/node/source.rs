@@ -12,6 +12,7 @@ use crate::postgres::{Connection, Server};
 use surus_pure::config::{HostPort, PgUser, Postgresql};
 use surus_pure::operation::Source;
 use surus_pure::postgres::conninfo::{pgpass, user_conninfo};
+use surus_pure::postgres::default_tls::MemberCertificates;
 use surus_pure::problem::Problem;
 
 /// Login timeout for the source of a pg_rewind, which has no timeout of its own. The source may
@@ -60,12 +61,16 @@ pub fn superuser_at(own: &Postgresql, source: &Source) -> Connection {
     login_at(own, &own.superuser, source)
 }
 
-/// Returns `user` with the options that verify the server of `source`, unless the operator has set
-/// a mode in the daemon's environment.
+/// Returns `user` with the options by which PostgreSQL's programs verify the server of `source`.
 pub(crate) fn account_at(own: &Postgresql, user: &PgUser, source: &Source) -> PgUser {
+    certificates(own).account_at(user, &source.member)
+}
+
+/// Returns the members' certificates, unless the operator has set a mode in the environment.
+fn certificates(own: &Postgresql) -> MemberCertificates {
     match std::env::var_os("PGSSLMODE").filter(|mode| !mode.is_empty()) {
-        Some(_) => user.clone(),
-        None => own.member_certificates.account_at(user, &source.member),
+        Some(_) => MemberCertificates::default(),
+        None => own.member_certificates.clone(),
     }
 }
 
@@ -77,7 +82,7 @@ fn login_at(own: &Postgresql, user: &PgUser, source: &Source) -> Connection {
         user: user.username.clone(),
         password: user.password.clone(),
         database: own.database.clone(),
-        options: account_at(own, user, source).options,
+        options: certificates(own).session_account_at(user, &source.member).options,
         ..Connection::default()
     };
     with_home_files(account.as_ref(), connection)

@@ -70,8 +70,8 @@ impl ClusterState {
             && others.iter().all(|it| it.may_enable_tls() != Some(false))
     }
 
-    /// Returns true if the member with this report may be about to enable TLS. A copy that began now
-    /// would not be encrypted.
+    /// Returns true if the member with this report may be about to enable TLS. A copy that began
+    /// now would not be encrypted.
     pub fn is_tls_pending(&self, source: &Facts) -> bool {
         match self.enables_tls() {
             Some(enables) => enables && source.server_certificates().is_none(),

@@ -1,5 +1,5 @@
-//! The rules for the TLS that Surus enables by default: what conflicts with it, which settings Surus
-//! supplies to a server, and how a member verifies another member's server.
+//! The rules for the TLS that Surus enables by default: what conflicts with it, which settings
+//! Surus supplies to a server, and how a member verifies another member's server.
 //!
 //! The cluster's one-time decision is in `cluster/encryption.rs`.
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +27,8 @@ const OTHER_FILES: [&str; 2] = ["ssl_ca_file", "ssl_crl_file"];
 const COMPATIBLE: [&str; 2] = ["ssl_min_protocol_version", "ssl_prefer_server_ciphers"];
 /// The libpq keywords with which the operator decides how a server is verified.
 const VERIFICATION: [&str; 4] = ["sslmode", "sslrootcert", "sslcrl", "sslcrldir"];
+/// The name of a file that never exists. It keeps libpq from using one of its default files.
+const NO_FILE: &str = "none";
 
 /// Returns a member's settings in each of its possible roles.
 pub fn in_every_role(settings: &PostgresSettings) -> [PostgresSettings; 3] {
@@ -121,7 +123,7 @@ impl OperatorTls {
     }
 }
 
-/// Returns true if a postmaster's arguments, as in postmaster.opts, set `ssl` or a related parameter.
+/// Returns true if a postmaster's arguments, as in postmaster.opts, set a parameter of TLS.
 pub fn has_tls_argument(arguments: &str) -> bool {
     arguments.split('"').skip(1).any(|argument| {
         let setting = ["--", "-c"].iter().find_map(|it| argument.strip_prefix(it));
@@ -159,6 +161,8 @@ pub struct MemberCertificates {
     pub dir: PathBuf,
     /// The names of the files in `dir`.
     pub files: BTreeSet<String>,
+    /// Whether libpq has a default client certificate, such as `~/.postgresql/postgresql.crt`.
+    pub has_client_certificate: bool,
 }
 
 impl MemberCertificates {
@@ -175,20 +179,33 @@ impl MemberCertificates {
     /// They are omitted if the member has no file, or the operator has chosen a verification.
     ///
     /// libpq reads the file for each connection, so a new certificate changes no connection string.
-    pub fn account_at(&self, user: &PgUser, member: &str) -> PgUser {
+    pub fn session_account_at(&self, user: &PgUser, member: &str) -> PgUser {
         let mut user = user.clone();
         if self.has(member) && VERIFICATION.iter().all(|it| value(&user.options, it).is_none()) {
-            let path = |name: &str| self.dir.join(name).display().to_string();
             user.options.retain(|(keyword, _)| !VERIFICATION.contains(&keyword.as_str()));
             user.options.extend([
                 ("sslmode".into(), "verify-ca".into()),
-                ("sslrootcert".into(), path(&Self::file_name(member))),
-                // This file never exists. With `~/.postgresql/root.crl`, libpq would demand a
-                // revocation list for the member's certificate.
-                ("sslcrl".into(), path("none")),
+                ("sslrootcert".into(), self.path(&Self::file_name(member))),
+                // With `~/.postgresql/root.crl`, libpq would demand a list for this certificate.
+                ("sslcrl".into(), self.path(NO_FILE)),
             ]);
         }
         user
+    }
+
+    /// Like [`Self::session_account_at`], for libpq. It refuses TLS if it may not search the home
+    /// directory for a client certificate, as with a `HOME` that was inherited from root.
+    pub fn account_at(&self, user: &PgUser, member: &str) -> PgUser {
+        let mut account = self.session_account_at(user, member);
+        let has_own = self.has_client_certificate || value(&user.options, "sslcert").is_some();
+        if account != *user && !has_own {
+            account.options.push(("sslcert".into(), self.path(NO_FILE)));
+        }
+        account
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.join(name).display().to_string()
     }
 
     /// Returns a connection string without the options of [`Self::account_at`].
@@ -198,7 +215,7 @@ impl MemberCertificates {
         if root.and_then(Path::parent) != Some(self.dir.as_path()) {
             return text.to_owned();
         }
-        pairs.retain(|(keyword, _)| keyword != "sslrootcert" && keyword != "sslcrl");
+        pairs.retain(|(_, given)| Path::new(given).parent() != Some(self.dir.as_path()));
         conninfo(pairs.iter().map(|(keyword, given)| match keyword.as_str() {
             "sslmode" => ("sslmode", "prefer"),
             other => (other, given.as_str()),

@@ -25,6 +25,8 @@ pub struct TlsState {
     pub(crate) keeps_local_tls: bool,
     /// The stored certificates of the members, by the names of their files.
     pub(crate) members: BTreeMap<String, String>,
+    /// See [`MemberCertificates::has_client_certificate`].
+    pub(crate) has_client_certificate: bool,
     /// The member in the last primary_conninfo, and whether its certificate was known.
     pub(crate) upstream: Option<(String, bool)>,
 }
@@ -35,7 +37,9 @@ impl NodeContext {
         let dir = self.server.borrow().as_ref().map(Server::member_certificates_dir);
         let mut known = MemberCertificates { dir: dir.unwrap_or_default(), ..Default::default() };
         if self.view().cluster.enables_tls() == Some(true) {
-            known.files.extend(self.tls.borrow().members.keys().cloned());
+            let state = self.tls.borrow();
+            known.files.extend(state.members.keys().cloned());
+            known.has_client_certificate = state.has_client_certificate;
         }
         known
     }

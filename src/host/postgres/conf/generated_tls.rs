@@ -13,6 +13,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 
 use crate::postgres::{Server, TOOL_TIMEOUT};
+use crate::state_files;
 use crate::tls::libpq::check_validity;
 use crate::tls::provider::provider;
 use crate::tls::self_signed::{self, Pair};
@@ -37,7 +38,7 @@ pub(crate) fn is_tls_settings(file: &str) -> bool {
 
 impl Server {
     pub(crate) fn tls_dir(&self) -> PathBuf {
-        self.state_dir.join("tls")
+        self.state_dir.join(state_files::TLS)
     }
 
     pub(crate) fn member_certificates_dir(&self) -> PathBuf {
@@ -154,8 +155,8 @@ impl Server {
             return Ok(supports);
         }
         let query = async |options: &[&str]| {
-            let program = self.tool("postgres").args(["-C", "ssl_library", "-D"]);
-            let program = program.arg(&self.state_dir).arg("--config_file=/dev/null");
+            let program = self.tool("postgres").args(["-C", "ssl_library", "-D", "/"]);
+            let program = program.arg("--config_file=/dev/null");
             program.args(options).timeout(TOOL_TIMEOUT).run_any(&mut |_, _| true).await
         };
         let with_tls = query(&["--ssl=on"]).await?;

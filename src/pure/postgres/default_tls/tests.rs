@@ -83,7 +83,21 @@ fn user(options: &str) -> PgUser {
 }
 
 fn certificates() -> MemberCertificates {
-    MemberCertificates { dir: "/a b".into(), files: [MemberCertificates::file_name("Pg-1")].into() }
+    let files = [MemberCertificates::file_name("Pg-1")].into();
+    MemberCertificates { dir: "/a b".into(), files, has_client_certificate: false }
+}
+
+#[test]
+fn libpq_searches_the_home_directory_only_if_it_has_a_client_certificate() {
+    for (options, member, has_client_certificate, file) in [
+        ("", "Pg-1", false, Some("/a b/none")),
+        ("", "Pg-1", true, None),
+        ("", "pg2", false, None),
+        ("sslcert=/own", "Pg-1", false, Some("/own")),
+    ] {
+        let known = MemberCertificates { has_client_certificate, ..certificates() };
+        assert_eq!(value(&known.account_at(&user(options), member).options, "sslcert"), file);
+    }
 }
 
 #[test]

@@ -5,8 +5,12 @@ use std::time::{Duration, Instant};
 use super::FILE_ACCESS;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking_serialized;
+use crate::postgres::Connection;
+use crate::postgres::client::libpq_defaults::with_home_files;
+use crate::tls::libpq::keyword;
 use surus_pure::operation::Source;
 use surus_pure::postgres::default_tls::MemberCertificates;
+use surus_pure::problem::Problem;
 use surus_pure::view::View;
 
 /// The longest time for which a copy waits until its source has enabled TLS.
@@ -35,10 +39,15 @@ pub(super) async fn store(context: &NodeContext) {
     }
     let wanted = published(&view);
     let given = wanted.clone();
-    let stored =
-        blocking_serialized(&FILE_ACCESS, move || server.store_member_certificates(&given));
-    match stored.await.and_then(|stored| stored) {
-        Ok(stored) => context.tls.borrow_mut().members = stored,
+    let work = move || -> Result<_, Problem> {
+        let defaults = with_home_files(server.run_as.as_ref(), Connection::default()).options;
+        Ok((server.store_member_certificates(&given)?, keyword(&defaults, "sslcert").is_some()))
+    };
+    match blocking_serialized(&FILE_ACCESS, work).await.and_then(|stored| stored) {
+        Ok(stored) => {
+            let state = &mut *context.tls.borrow_mut();
+            (state.members, state.has_client_certificate) = stored;
+        }
         Err(problem) => {
             context.warn_once(&format!("could not store the members' certificates: {problem}"));
             let members = &mut context.tls.borrow_mut().members;

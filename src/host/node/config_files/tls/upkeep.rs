@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use tokio::time::timeout;
 
-use super::{FILE_ACCESS, NOTICE, members, publish, survey};
+use super::{FILE_ACCESS, NOTICE, members, publish, survey, write};
 use crate::node::NodeContext;
 use crate::node::config_files::request_rewrite;
 use crate::os::procfs::blocking_serialized;
@@ -77,18 +77,39 @@ async fn follow_members(context: &NodeContext) {
 
 async fn follow_server(context: &NodeContext) {
     survey::assess(context).await;
-    let is_due = context.view().cluster.enables_tls() == Some(true) && is_running(context);
-    if is_due && let Err(problem) = inspect(context).await {
+    let checked = match context.view().cluster.enables_tls() {
+        Some(true) if is_running(context) => inspect(context).await,
+        Some(true) => repair_stopped(context).await,
+        _ => Ok(()),
+    };
+    if let Err(problem) = checked {
         context.warn_of_failed_query(&format!("could not check PostgreSQL's TLS files: {problem}"));
+    }
+}
+
+/// Keeps the files of a stopped server usable, because the operator may start it during a pause.
+async fn repair_stopped(context: &NodeContext) -> Result<(), Problem> {
+    let (server, supply) = (context.server()?, context.tls.borrow().supply);
+    match supply.filter(|it| it.has_certificate() && server.held.alive().is_none()) {
+        Some(supply) if context.view().cluster.is_paused() => {
+            write(context, &server, supply, false).await
+        }
+        _ => Ok(()),
     }
 }
 
 /// Requests new files if those of the running server are outdated.
 pub(super) async fn inspect(context: &NodeContext) -> Result<(), Problem> {
     let server = context.server()?;
-    confirm(context, &server).await;
     let files = survey::operator_files(context, &server).await?;
     let supply = survey::supply(context, &server, Some(&files)).await?;
+    if supply == Supply::Everything {
+        confirm(context, &server).await;
+    } else {
+        // The operator's setting may be in effect already, so do not wait for the new files.
+        context.tls.borrow_mut().is_confirmed = false;
+        publish(context, String::new());
+    }
     let keeps_local_tls =
         supply != Supply::Everything || survey::has_tls_rules(context, &server, &files).await?;
     context.tls.borrow_mut().keeps_local_tls = keeps_local_tls;
