@@ -9,7 +9,8 @@ use surus_pure::adoption::{CACHE, differing};
 use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::config::dynamic::default_ttl::{DEFAULT_TTL_S, first_settings};
 use surus_pure::config::value::scalar::{parse_int, python_truth};
-use surus_pure::config::{Config, RestApi, SynchronousMode, yaml_value};
+use surus_pure::config::{Config, RestApi, SynchronousMode, effective, yaml_value};
+use surus_pure::postgres::default_tls::{OperatorTls, in_every_role};
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::version::{MANAGED, Version};
 use surus_pure::problem::Problem;
@@ -88,6 +89,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.push(sort_order());
     findings.extend(undeclared_slots(&patroni.config));
     findings.extend(replication_mode(&patroni.config));
+    findings.extend(default_tls(config, &patroni.config));
     findings.extend(rest_access(&config.restapi));
     findings.push(Note(String::from(
         "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
@@ -270,6 +272,14 @@ fn sort_order() -> Finding {
     let text = "a member whose operating system sorts text differently from the primary's is not \
                 promoted automatically, and fails its read checks";
     Note(text.into())
+}
+
+fn default_tls(config: &Config, live: &Value) -> Option<Finding> {
+    let text = "ssl is not set, so Surus generates a certificate and enables TLS without a \
+                restart, unless PostgreSQL's files set it, or a member has a hostssl or hostnossl \
+                rule; to prevent that, run `patronictl edit-config -p ssl=off`";
+    let settings = effective(config.postgresql.as_ref()?, &first_settings(Some(live)));
+    OperatorTls::of(&in_every_role(&settings), &[]).conflict().is_none().then(|| Note(text.into()))
 }
 
 fn undeclared_slots(live: &Value) -> Option<Finding> {

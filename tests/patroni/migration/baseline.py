@@ -11,6 +11,9 @@ from psycopg2.extensions import parse_dsn
 
 # Unless it is configured, Surus shortens this interval, so that a replica finds a new primary sooner.
 SURUS_DEFAULTS = {"wal_retrieve_retry_interval"}
+# Unless TLS is configured, Surus enables it, and each replica verifies its upstream.
+TLS_SETTINGS = {"ssl", "ssl_cert_file", "ssl_key_file"}
+VERIFICATION = re.compile(r"sslmode=verify-ca sslrootcert=\S+/tls/members/\S+ sslcrl=\S+ sslcert=\S+")
 # Surus adds these keywords to primary_conninfo, so that a replica notices a primary that has lost power.
 TIMEOUT_KEYWORDS = re.compile(r"connect_timeout|keepalives_\w+|tcp_user_timeout")
 # Patroni leaves these in the file of a server that it has promoted. They have no effect on a primary.
@@ -20,8 +23,9 @@ STANDBY_SETTINGS = re.compile(r"hot_standby_feedback|primary_conninfo|primary_sl
 CUSTOM_PARAMETER = "app.tenant"
 
 
-def without_timeouts(conninfo: str) -> dict[str, str]:
-    return {key: value for key, value in parse_dsn(conninfo).items() if not TIMEOUT_KEYWORDS.fullmatch(key)}
+def without_additions(conninfo: str) -> dict[str, str]:
+    options = parse_dsn(VERIFICATION.sub("sslmode=prefer", conninfo))
+    return {key: value for key, value in options.items() if not TIMEOUT_KEYWORDS.fullmatch(key)}
 
 
 class Baseline:
@@ -32,13 +36,14 @@ class Baseline:
         self.before = self.state()
 
     def may_change(self, name: str) -> bool:
-        return name in SURUS_DEFAULTS or (self.is_primary and STANDBY_SETTINGS.fullmatch(name) is not None)
+        is_left_over = self.is_primary and STANDBY_SETTINGS.fullmatch(name) is not None
+        return name in SURUS_DEFAULTS | TLS_SETTINGS or is_left_over
 
     def state(self) -> dict[str, Any]:
         node = self.node
         settings = node.sql("SELECT name, setting, pending_restart FROM pg_settings")
         return {name: setting for name, setting, _ in settings} | {
-            "primary_conninfo": without_timeouts(node.value("SHOW primary_conninfo")),
+            "primary_conninfo": without_additions(node.value("SHOW primary_conninfo")),
             CUSTOM_PARAMETER: node.value(f"SELECT current_setting('{CUSTOM_PARAMETER}', true)"),
             "start time": node.value("SELECT pg_postmaster_start_time()"),
             "pending restart": [name for name, _, pending in settings if pending and not self.may_change(name)],
@@ -61,7 +66,7 @@ class Baseline:
         # The log also shows a setting that was changed and then restored.
         log = self.node.server_log.read_bytes()[self.log_size :].decode()
         for line, name, value in re.findall(r'(parameter "(.+?)" (?:changed to "(.*)"|removed|cannot).*)', log):
-            is_same_upstream = name == "primary_conninfo" and without_timeouts(value) == before[name]
+            is_same_upstream = name == "primary_conninfo" and without_additions(value) == before[name]
             if not is_same_upstream and (name, manager, self.is_primary) != (CUSTOM_PARAMETER, "patroni", False):
                 found.append((name, line))
         return [f"{self.node.name}: {text}" for name, text in found if name != edited and not self.may_change(name)]

@@ -62,6 +62,12 @@ fn adds(expected: &[&str], change: impl FnOnce(&mut Case)) {
 }
 
 #[test]
+fn default_tls_is_announced_only_if_ssl_is_not_set() {
+    let lines = report(|case| case.live["postgresql"]["parameters"]["ssl"] = "off".into());
+    assert!(!lines.concat().contains("enables TLS"), "{lines:#?}");
+}
+
+#[test]
 fn ready_node_gets_only_notes() {
     let lines = report(|_| ());
     let expected = [
@@ -72,6 +78,7 @@ fn ready_node_gets_only_notes() {
         "synchronous_mode is not set",
         "synchronous_node_count is not set",
         "synchronous_cross_site is not set",
+        "ssl is not set",
         "restapi.authentication is not set",
         "restapi.plain is `reads`",
         "read the DCS",
