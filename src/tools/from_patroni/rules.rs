@@ -22,6 +22,15 @@ const MAY_DIFFER: [&str; 4] = ["ttl", "loop_wait", "retry_timeout", "pause"];
 /// The first version of Patroni that reports a replica as `streaming` instead of `running`.
 const REPORTS_STREAMING: [u32; 3] = [3, 0, 4];
 
+/// The changes that apply to every migration.
+const GENERAL_NOTES: [&str; 3] = [
+    "`surus ctl` exits with status 1 whenever it reports a failure; under the name patronictl, it \
+     keeps Patroni's statuses",
+    "the existing data keeps its trust rules, which `surus doctor` names; a new cluster gets none \
+     and has data checksums, unless bootstrap.initdb says otherwise",
+    "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
+];
+
 /// Everything that the rules examine. An `Err` means that the item could not be checked.
 pub(super) struct Facts<'a> {
     pub config: &'a Config,
@@ -91,9 +100,7 @@ pub(super) fn assess(facts: &Facts) -> Vec<Finding> {
     findings.extend(replication_mode(&patroni.config));
     findings.extend(default_tls(config, &patroni.config));
     findings.extend(rest_access(&config.restapi));
-    findings.push(Note(String::from(
-        "tools that read the DCS, such as vip-manager and confd, must use the REST API instead",
-    )));
+    findings.extend(GENERAL_NOTES.map(|text| Note(text.into())));
     findings.extend(steps(patroni));
     findings
 }

@@ -81,6 +81,8 @@ fn ready_node_gets_only_notes() {
         "ssl is not set",
         "restapi.authentication is not set",
         "restapi.plain is `reads`",
+        "exits with status 1",
+        "keeps its trust rules",
         "read the DCS",
         "is not paused",
         "start Surus on pg2 first",
