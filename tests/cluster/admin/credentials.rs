@@ -7,6 +7,12 @@ use surus_pure::doctor::Finding;
 use super::doctor::try_doctor;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
 
+/// Replaces the rules of the harness, which trust the loopback address.
+fn with_passwords(spec: Spec) -> Spec {
+    let rules = ["host replication all all scram-sha-256", "host all all all scram-sha-256"];
+    Spec { file: json!({"postgresql": {"pg_hba": rules}}), ..spec }
+}
+
 fn findings(cluster: &Cluster, k: usize, id: &str) -> Vec<Finding> {
     let mut found = try_doctor(cluster, k).expect("a member responds");
     found.retain(|it| it.id == id);
@@ -24,7 +30,7 @@ fn reload_with(cluster: &Cluster, authentication: &serde_json::Value) -> String 
 
 #[test]
 fn previous_passwords_are_kept_until_the_roles_have_the_new_ones() {
-    let Some(mut cluster) = Cluster::start_all(Spec::default()) else { return };
+    let Some(mut cluster) = Cluster::start_all(with_passwords(Spec::default())) else { return };
     let (old, new) = (cluster.leader(), json!({"password": "renewed-password"}));
     let output = reload_with(&cluster, &json!({"superuser": new, "replication": new}));
     assert_eq!(output.matches("postgresql.authentication.superuser").count(), 3, "{output}");
@@ -49,7 +55,7 @@ fn previous_passwords_are_kept_until_the_roles_have_the_new_ones() {
 #[test]
 fn printed_statements_create_a_working_rewind_role() {
     let spec = Spec { nodes: 2, use_pg_rewind: true, ..Spec::steady() };
-    let Some(cluster) = Cluster::start_all(spec) else { return };
+    let Some(cluster) = Cluster::start_all(with_passwords(spec)) else { return };
     let primary = cluster.leader();
     reload_with(&cluster, &json!({"rewind": {"username": "Re wind", "password": "new-password"}}));
     let run = |verb: &str| {

@@ -120,6 +120,6 @@ fn resume_suggests_failover_if_leader_is_not_a_primary() {
     for leader in [None, server(true, 2, "73")] {
         let view = paused([leader, server(false, 2, "73")]);
         let refusal = look(&view, |look| may_resume(look, &json!({}), &[])).expect_err("refused");
-        assert!(refusal.text.ends_with("--candidate n2 --leader-is-down n1"), "{}", refusal.text);
+        assert!(refusal.text.ends_with("--candidate n2 --leader-is-down n1`"), "{}", refusal.text);
     }
 }
