@@ -13,6 +13,7 @@ use surus_pure::cluster::facts::{DataDirectory, Phase};
 use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, is_permitted_by};
 use surus_pure::operation::{REINITIALIZE, ReinitOptions, Report, WipePermission};
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::ctl;
 
 /// Suffix for the data of a failed bootstrap attempt, which no client has ever written to.
 const FAILED: &str = "failed";
@@ -206,8 +207,9 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
         if kept >= DIVERGED_COPIES_KEPT && context.dynamic().standby_cluster.is_some() {
             return Err(problem!(
                 "the data has diverged again, and {kept} earlier copies are kept as {}.diverged*; \
-                 delete one of them, or replace the data with `surus ctl reinit`",
-                server.data_dir.display()
+                 delete one of them, or replace the data with `{}`",
+                server.data_dir.display(),
+                ctl("reinit").operand(&context.config().scope).operand(&context.config().name)
             ));
         }
         free_space::for_copy_keeping_data(context, &server).await?;

@@ -142,8 +142,9 @@ fn listening(host: &HostFacts) -> Option<Finding> {
         "PostgreSQL is running but does not listen on {}",
         host.not_listening_at.join(" and ")
     );
-    let remedy = "restart PostgreSQL (`surus ctl restart`) if the address was added to this host after \
-         PostgreSQL started; otherwise correct postgresql.listen or postgresql.connect_address";
+    let remedy = "restart PostgreSQL (`surus ctl restart CLUSTER MEMBER`) if the address was added \
+                  to this host after PostgreSQL started; otherwise correct postgresql.listen or \
+                  postgresql.connect_address";
     (!host.not_listening_at.is_empty()).then(|| warning("not_listening", text, remedy))
 }
 

@@ -10,7 +10,7 @@ use crate::cluster::slots::synchronization::{blocks_worker, streams_from_leader}
 use crate::cluster::slots::undeclared::{are_copied, is_lasting};
 use crate::postgres::slot::{reserved_slot, slot_name};
 use crate::postgres::version::Version;
-use crate::quoting::drop_slot;
+use crate::quoting::{ctl, drop_slot};
 
 pub(super) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let leader = snapshot.leader().and_then(|name| snapshot.heard(snapshot.id_of(name)?));
@@ -78,7 +78,10 @@ pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
             );
             let remedy = match reserved_slot(Version(standby.server_version)) {
                 Some(reserved) if reserved == name.as_str() => {
-                    "restart PostgreSQL on this member with `surus ctl restart`".to_owned()
+                    format!(
+                        "restart PostgreSQL on this member with `{}`",
+                        restart(snapshot, &member.name)
+                    )
                 }
                 _ if is_lost(name) => String::from(
                     "the primary has lost the slot, and this copy is dropped after \
@@ -94,6 +97,10 @@ pub(super) fn left_behind(snapshot: &Snapshot) -> Vec<Finding> {
         }
     }
     found
+}
+
+fn restart(snapshot: &Snapshot, member: &str) -> String {
+    ctl("restart").operand(&snapshot.config.scope).operand(member).to_string()
 }
 
 fn not_copied(slot: &Slot) -> Finding {
@@ -138,8 +145,8 @@ fn missing_copy(
         let awaits_operator = !snapshot.dynamic.restarts_for_slots
             || facts.slot_copy(name) == Some(CopyState::AwaitsRestart);
         let when = match awaits_operator {
-            true => "which you must request with `surus ctl restart`",
-            false => "which happens when no client is running a statement",
+            true => format!("which you must request with `{}`", restart(snapshot, &facts.name)),
+            false => "which happens when no client is running a statement".to_owned(),
         };
         format!(
             "the copy takes effect at a restart of this member, {when}; \

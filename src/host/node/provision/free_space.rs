@@ -15,6 +15,7 @@ use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
+use surus_pure::quoting::ctl;
 
 /// Runs the preflight check for a copy of `source` by the current method of the running build. Data
 /// that will be removed counts as free space.
@@ -32,7 +33,11 @@ pub async fn for_copy(
     let space = copy.lack_of_space(!is_preserved).await.map(|problem| match is_preserved {
         true => problem!(
             "{problem}; the current contents of the data directory are preserved and keep their \
-             disk space, unless you discard them with `surus ctl reinit --force`"
+             disk space, unless you discard them with `{}`",
+            ctl("reinit")
+                .operand(&context.config().scope)
+                .operand(&context.config().name)
+                .flags("--force")
         ),
         false => problem,
     });

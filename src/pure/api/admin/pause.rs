@@ -26,8 +26,8 @@ pub fn leader_that_is_down(snapshot: &Snapshot, body: &Map<String, Value>) -> Re
         return last_leader_that_is_down(snapshot, named);
     }
     let Some((awaited, lease)) = cluster.resume_waits_for().zip(cluster.lease.as_ref()) else {
-        let text =
-            "no resume is waiting for the leader; resume the cluster first (patronictl resume)";
+        let text = "no resume is waiting for the leader; resume the cluster first with `surus ctl \
+                    resume`";
         return Err(Answer::new(409, text));
     };
     if named != awaited {
