@@ -94,6 +94,8 @@ pub(crate) const DELTA_RECORD: &str = "delta-copy.json";
 pub(crate) const DELTA_PREVIEW: &str = "delta-preview";
 /// A backup job sets the modification time of this file to the time of the last backup.
 pub(crate) const LAST_BACKUP: &str = "last-backup";
+/// The record of how far the WAL is archived.
+pub(crate) const ARCHIVE_PROGRESS: &str = "archive-progress.json";
 /// The restore_command that a replica method has written.
 pub(crate) const RESTORE_COMMAND: &str = "restore_command";
 /// Like [`RESTORE_COMMAND`], but used only while the cluster is a standby cluster.

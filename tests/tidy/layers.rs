@@ -148,7 +148,7 @@ const NODE: Rows = &[
     ("config_files", "source health hooks"),
     ("standby", "source standby_cluster config_files"),
     ("standby/repair", "config_files flow_actor/ledger"),
-    ("slots", "source health config_files standby/repair"),
+    ("slots", "archive/progress source health config_files standby/repair"),
     ("api", "takeover watchdog health standby_cluster diagnostics config_files provision logins"),
     ("status", "provision slots"),
     ("transitions", "hooks"),

@@ -12,6 +12,7 @@ use super::tasks;
 use crate::fatal::arm_exit_alarm;
 use crate::guard::watchdog_device;
 use crate::node::api::requests;
+use crate::node::archive::progress;
 use crate::node::flow_actor::FlowActor;
 use crate::node::health::{disk_probe, monitor};
 use crate::node::hooks::callbacks;
@@ -183,6 +184,7 @@ async fn run_node(built: Built) {
             tracing::warn!("the first inspection failed: {problem}");
         }
         observer::resume(&context).await;
+        progress::load(&context).await;
         monitor::poll(&context, 0).await;
         drop(first_poll);
         let on_end = Box::new(move |_| {

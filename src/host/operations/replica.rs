@@ -210,6 +210,7 @@ pub async fn copy_cluster(
         }
         (None, None) => return Err(NO_SOURCE.into()),
     }
+    server.mark_copied_wal().await?;
     Ok(Report::Done)
 }
 

@@ -30,6 +30,7 @@ use super::{Millis, RaftId};
 use crate::config::Tags;
 use crate::postgres::guc::recovery_target::RecoveryProgress;
 use crate::postgres::state::{PgState, Role};
+use crate::postgres::wal::archiving::progress::Progress;
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
 use contradiction::Contradictions;
@@ -237,6 +238,9 @@ pub struct Facts {
     /// The newest timeline whose leader is known to have archived all histories up to its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived_histories: Option<u32>,
+    /// What the member knows about the archived segments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive_progress: Option<Box<Progress>>,
     /// Whether a primary's unlogged tables have rows. Other members do not report it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unlogged_rows: Option<UnloggedRows>,

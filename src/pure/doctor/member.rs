@@ -1,4 +1,6 @@
 //! Findings about individual members, derived from the facts that they report.
+mod archive;
+
 use super::{Finding, critical, diagnosed, disk, wal, warning};
 use crate::api::format::units;
 use crate::api::snapshot::{Snapshot, valid_sql_facts};
@@ -6,7 +8,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::retention::{Space, is_declared, retained_alone};
 use crate::postgres::guc::settings::CONTROL_BOUNDS;
-use crate::postgres::slot::slot_name;
+use crate::postgres::slot::{ARCHIVE_SLOT, slot_name};
 use crate::quoting::{ctl, drop_slot};
 use crate::why::diagnosis::with_waits;
 use crate::why::wait;
@@ -21,7 +23,8 @@ pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let members = snapshot.view.cluster.members.iter().filter(|(_, member)| !member.witness);
     for (&id, member) in members {
         let last = snapshot.view.facts.get(&id);
-        found.extend(last.and_then(|last| wal::unarchived(member, &last.facts)));
+        let owing = last.filter(|last| !archive::has_reported_segments(snapshot, &last.facts));
+        found.extend(owing.and_then(|last| wal::unarchived(member, &last.facts)));
         let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
         let member_findings = match snapshot.heard(id).filter(|_| is_reachable) {
             // The finding about the cutover explains why this server is out of service.
@@ -44,6 +47,7 @@ fn of_facts(snapshot: &Snapshot, facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::from_iter(watchdog(facts).into_iter().chain(restart(snapshot, facts)));
     if let Some(sql) = valid_sql_facts(facts) {
         found.extend(replay(sql));
+        found.extend(archive::gap(facts, sql));
         let space = facts.wal_space;
         let at_risk = |slot| lost_slot(slot).or_else(|| retaining_slot(snapshot, slot, sql, space));
         found.extend(sql.slots.iter().filter_map(at_risk));
@@ -101,7 +105,7 @@ fn lost_slot(slot: &Slot) -> Option<Finding> {
     let text =
         format!("the replication slot {name} is lost: its client needs a new copy of the data");
     let remedy = format!("run {} on this member, then set up the client again", drop_slot(name));
-    slot.lost.then(|| warning("slot_lost", text, remedy))
+    (slot.lost && name != ARCHIVE_SLOT).then(|| warning("slot_lost", text, remedy))
 }
 
 /// Reports a slot that retains much WAL. The finding is critical if the slot is about to fill the
@@ -126,6 +130,11 @@ fn retaining_slot(
             format!("the replication slot {name} is inactive and retains {} GB of WAL", held >> 30)
         }
     };
+    if name == ARCHIVE_SLOT {
+        let remedy = "let the primary's archiver catch up; otherwise Surus drops the slot before \
+                      the disk is full, and a failover can leave a gap in the archive";
+        return Some(warning("slot_holds_wal", text, remedy));
+    }
     let cluster = &snapshot.view.cluster;
     let member = cluster.members.values().find(|member| slot_name(&member.name) == *name);
     let is_declared = is_declared(slot, &cluster.dynamic());

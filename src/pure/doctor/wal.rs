@@ -78,7 +78,7 @@ pub(super) fn skipped_timeline(snapshot: &Snapshot) -> Vec<Finding> {
     valid_sql_facts(facts).map(report).unwrap_or_default()
 }
 
-/// Reports the segments that only `member` would archive. Its `last` report counts even after it has
+/// Reports the segments that `member` must archive. Its `last` report counts even after it has
 /// expired, because the gap lasts while the host is down.
 pub(super) fn unarchived(member: &Member, last: &Facts) -> Option<Finding> {
     let ((first, count), name) = (last.unarchived_wal.as_ref()?, &member.name);
@@ -88,8 +88,7 @@ pub(super) fn unarchived(member: &Member, last: &Facts) -> Option<Finding> {
         _ => format!("{count} WAL segments, beginning with {first}"),
     };
     let text = format!(
-        "{name}{host} stopped as the primary and has not archived {segments}; a restore cannot pass \
-         a gap in the archive"
+        "{name}{host} has not archived {segments}; a restore cannot pass a gap in the archive"
     );
     let remedy = format!(
         "make sure that Surus runs on {name} and that archiving works there (see \"The archive after \

@@ -6,6 +6,7 @@
 //! therefore finds its WAL on the new leader. A node that can never become leader has slots only
 //! for the members that stream from it. The slot of an unreachable member is not recreated
 //! anywhere, and the leader drops it after `member_slots_ttl` (SL-5).
+mod archive;
 pub mod release;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -4,6 +4,9 @@ use super::version::{Feature, Version};
 /// PostgreSQL's maximum identifier length in bytes.
 pub const NAME_LENGTH_MAX: usize = 63;
 
+/// The slot with which a member retains the WAL that is not archived yet.
+pub const ARCHIVE_SLOT: &str = "surus_archive";
+
 /// Returns the name of the slot that a primary of this version maintains itself, if there is one.
 ///
 /// SQL can neither advance nor drop that slot. On a standby, its `xmin` never advances, and

@@ -1,12 +1,12 @@
 //! WAL file names, segment headers and records, and archive command expansion.
 pub mod archive_route;
 pub mod archived;
+pub mod archiving;
 pub mod continuity;
 pub mod first_segment;
 pub mod history_offers;
 pub mod local;
 pub mod lsn;
-pub mod partial_segment;
 pub mod position;
 pub mod timeline_history;
 pub mod wal_e;

@@ -5,7 +5,7 @@ use crate::model::retention::Feedback;
 use crate::postgres::slots::Slots;
 use surus_pure::cluster::Millis;
 use surus_pure::consensus::Consensus;
-use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::slot::{ARCHIVE_SLOT, slot_name};
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The time within which a member's reports show that its server has started, apart from slow polls.
@@ -40,7 +40,9 @@ impl Volume {
             |name: &str| core.cluster().members.values().any(|it| slot_name(&it.name) == name);
         let mut dropped = before.all.keys().filter(|name| !after.all.contains_key(*name));
         let mut others = after.clone();
-        others.all.retain(|name, _| is_declared(name) || !is_of_member(name));
+        others
+            .all
+            .retain(|name, _| is_declared(name) || !is_of_member(name) && name != ARCHIVE_SLOT);
         if before.logical != after.logical || dropped.any(|name| is_declared(name)) {
             Some("a slot of the operator was dropped to free disk space")
         } else if before != after && self.used(after) >= self.used(before) {

@@ -67,6 +67,7 @@ pub fn of(host: &Host, sql: Option<SqlFacts>, remote: &RemoteSite, ctx: &Context
         detached_at: host.daemon.as_ref().map_or(0, Daemon::detached_at),
         failed_timeline: host.daemon.as_ref().map_or(0, Daemon::failed_timeline),
         archived_histories: host.daemon.as_ref().and_then(|daemon| daemon.archived_histories),
+        archive_progress: host.wal_files.progress.published(),
         remote: of_remote(host, remote, ctx).map(Box::new),
         ..Facts::default()
     };

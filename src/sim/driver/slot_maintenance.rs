@@ -9,10 +9,12 @@ use crate::check::liveness::second_site;
 use crate::check::safety::slot_retention::{Round, broken, needs, rules};
 use crate::engine::context::Context;
 use crate::engine::world::World;
+use crate::model::archive::SEGMENT_RECORDS;
 use crate::model::host::Host;
 use crate::plan::PEER_SLOT;
+use crate::postgres::data_directory::Cluster;
 use crate::postgres::logical_slots::maintain_logical_slots;
-use crate::postgres::wal::lsn_of;
+use crate::postgres::wal::{length_at, lsn_of};
 use surus_pure::cluster::Millis;
 use surus_pure::node::slots::{Node, keeps_unused_slots};
 use surus_pure::postgres::slot::slot_name;
@@ -57,11 +59,17 @@ fn run_round(host: &mut Host, needs: &BTreeMap<String, Lsn>, ctx: &mut Context) 
         sql,
         never_leads: host.member.tags.nofailover(),
     };
-    let kept = node.slots()?;
+    let progress = &host.wal_files.progress;
+    let begin_of = |number: u64, records: u64| lsn_of((number * records) as usize);
+    let kept = node.slots()?.with_archive_slot(node, progress, begin_of);
+    let must_retain = sql.in_recovery && !node.never_leads && progress.backlog().is_some();
     let (keeps_unused, made) = (keeps_unused_slots(node), &host.disk.slots.known);
     let is_made = |name: &str| made.expires(name);
     let (_, due) = kept.orphans(&mut daemon.orphans, sql, dynamic, &is_made, keeps_unused, now);
-    let slots = &mut host.postgres.cluster_mut()?.slots;
+    let Cluster { slots, copy, .. } = host.postgres.cluster_mut()?;
+    let first = (*copy, (length_at(slots.redo_lsn) / SEGMENT_RECORDS) as u64);
+    let retained = host.wal_files.retains_from.filter(|(of, _)| of == copy);
+    host.wal_files.retains_from = must_retain.then(|| retained.unwrap_or(first));
     let round = Round { node, slots, end, needs, now };
     let rules = rules(&round, &mut daemon.unclaimed);
     kept.idle.iter().chain(&due).for_each(|name| slots.remove(name));

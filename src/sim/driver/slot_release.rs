@@ -13,7 +13,7 @@ use surus_pure::cluster::slots::retention::{Space, WalUse};
 use surus_pure::consensus::Consensus;
 use surus_pure::node::slots::Node;
 use surus_pure::node::slots::release::{RetentionDecision, Shortage, holding_back_vacuum};
-use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::slot::{ARCHIVE_SLOT, slot_name};
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// Runs both rules on a node whose PostgreSQL responds, and checks their results.
@@ -120,6 +120,12 @@ fn release_wal(world: &mut World, at: usize) -> Option<String> {
     slots.all.retain(|name, _| !due.contains(name));
     slots.logical.retain(|name, _| !due.contains(name));
     let finding = volume.wrong_release(&daemon.core, &before, slots);
+    if due.iter().any(|name| name == ARCHIVE_SLOT) {
+        host.wal_files.retains_from = None;
+        let archive = ctx.archives.own_mut(sql.system_identifier.parse().ok()?);
+        let inheritance = archive.inheritances.get_mut(&sql.timeline).filter(|_| !sql.in_recovery);
+        inheritance.into_iter().for_each(|it| it.from = u64::MAX);
+    }
     if !due.is_empty() {
         slots.redo_lsn = end;
         ctx.log(at, &format!("dropped the slots {} to free disk space", due.join(", ")));

@@ -7,7 +7,7 @@ use super::world::World;
 use crate::check::liveness::long_steps;
 use crate::check::safety::{no_needless_harm, patience, watchdog_reset};
 use crate::check::{Violation, per_event, periodic};
-use crate::driver::archive::history_files;
+use crate::driver::archive::{history_files, progress};
 use crate::driver::{
     consensus, monitor, peer_monitor, pooler, remote_monitor, slot_maintenance, stale_connection,
     standby_maintenance, startup, wal_sources,
@@ -137,6 +137,7 @@ fn handle_daemon_event(world: &mut World, node: usize, what: DaemonEvent) -> boo
         DaemonEvent::Notify => return world.flows(node).notify(),
         DaemonEvent::LoopWait => {
             let is_idle = world.flows(node).notify();
+            progress::maintain(&mut world.hosts[node], &mut world.ctx);
             slot_maintenance::maintain_slots(world, node);
             let has_acted = standby_maintenance::maintain_standby(world, node);
             let host = &mut world.hosts[node];

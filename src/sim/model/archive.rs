@@ -2,6 +2,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::postgres::wal::{Record, Wal, lsn_of};
+use surus_pure::postgres::wal::archiving::segments::SegmentId;
 use surus_pure::postgres::wal::timeline_history::Switch;
 
 /// The number of records in a WAL segment.
@@ -29,6 +30,11 @@ impl File {
         Some(File::Segment { timeline: records.last()?.timeline, number, records })
     }
 
+    pub(crate) fn id(&self) -> Option<SegmentId> {
+        let File::Segment { timeline, number, .. } = self else { return None };
+        Some(SegmentId { timeline: *timeline, number: *number as u64 })
+    }
+
     /// Returns the history file of `timeline`, given the history of that or a later timeline.
     pub(crate) fn history(timeline: u32, later: &[Switch]) -> File {
         let switches = later.iter().filter(|it| it.timeline < timeline).copied().collect();
@@ -47,6 +53,15 @@ pub(crate) struct UnmanagedTimeline {
     pub is_knowingly_reused: bool,
 }
 
+/// What a primary had to retain for the archive before its promotion.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Inheritance {
+    /// The number of the first segment that the member had to retain.
+    pub from: u64,
+    /// Whether the member had received the report of an earlier primary.
+    pub is_informed: bool,
+}
+
 /// The archive of one system identifier. It never replaces a file.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Archive {
@@ -58,12 +73,15 @@ pub(crate) struct Archive {
     pub backups: BTreeSet<u64>,
     /// The segments that were lost with their disk while they waited for this archive.
     pub lost_segments: Vec<File>,
+    /// The inheritance of each timeline's primary.
+    pub inheritances: BTreeMap<u32, Inheritance>,
     pub unmanaged: Vec<UnmanagedTimeline>,
 }
 
 impl Archive {
-    /// Stores a file, unless the archive has a file of that name.
-    pub(crate) fn store(&mut self, file: File) {
+    /// Stores a file. Returns false if the archive has a different file of that name.
+    pub(crate) fn store(&mut self, file: File) -> bool {
+        let is_refused = self.refuses(&file);
         match file {
             File::Segment { timeline, number, records } => {
                 self.segments.entry((timeline, number)).or_insert(records);
@@ -72,6 +90,23 @@ impl Archive {
                 self.histories.entry(timeline).or_insert(switches);
             }
         }
+        !is_refused
+    }
+
+    /// Returns true if the archive has a different file of that name.
+    pub(crate) fn refuses(&self, file: &File) -> bool {
+        match file {
+            File::Segment { timeline, number, records } => {
+                self.segments.get(&(*timeline, *number)).is_some_and(|it| it != records)
+            }
+            File::History { timeline, switches } => {
+                self.histories.get(timeline).is_some_and(|it| it != switches)
+            }
+        }
+    }
+
+    pub(crate) fn has(&self, id: SegmentId) -> bool {
+        self.segments.contains_key(&(id.timeline, id.number as usize))
     }
 
     /// Deletes the history file and the segments of a timeline.
@@ -171,7 +206,9 @@ mod tests {
     }
 
     fn store_segments(archive: &mut Archive, wal: &Wal) {
-        (0..4).filter_map(|number| File::segment(wal, number)).for_each(|it| archive.store(it));
+        for segment in (0..4).filter_map(|number| File::segment(wal, number)) {
+            archive.store(segment);
+        }
     }
 
     fn restore(archive: &Archive, wal: &Wal) -> Wal {

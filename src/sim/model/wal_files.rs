@@ -6,6 +6,8 @@ use std::collections::VecDeque;
 use super::archive::{Archives, File, SEGMENT_RECORDS, Site};
 use crate::postgres::data_directory::Cluster;
 use surus_pure::cluster::Millis;
+use surus_pure::postgres::wal::archiving::progress::Progress;
+use surus_pure::postgres::wal::archiving::segments::SegmentId;
 use surus_pure::postgres::wal::timeline_history::Lineage;
 
 /// A file that is ready to be archived.
@@ -15,6 +17,8 @@ pub(crate) struct Pending {
     pub file: File,
     /// The real time at which the file was completed, in ms.
     pub completed_at: Millis,
+    /// True if Surus has moved the file out of pg_wal. Any other file has a `.ready` file.
+    pub is_set_aside: bool,
 }
 
 /// The timeline that the host's server has last written.
@@ -41,6 +45,14 @@ pub(crate) struct WalFiles {
     /// The files that wait for the archive, oldest first.
     pub pending: VecDeque<Pending>,
     written: Option<Written>,
+    /// The incomplete segments of earlier timelines that have no status file.
+    pub incomplete: Vec<File>,
+    /// The ID of the copy, and the timeline on which it was last seen as a standby.
+    followed: Option<(u64, u32)>,
+    /// The ID of the copy, and the first segment that it has had to retain for the archive.
+    pub retains_from: Option<(u64, u64)>,
+    /// The daemon's saved record of the archived WAL.
+    pub progress: Progress,
     pub fetched: Option<Fetched>,
     /// The source of the last rewind. pg_rewind has also copied the segments of its timelines.
     pub rewound: Option<Fetched>,
@@ -70,6 +82,40 @@ impl WalFiles {
         self.written = Some(Written { system_identifier, timeline, first_record, next_segment });
     }
 
+    /// Records the timeline of a standby. A standby that finds the new timeline in the archive
+    /// leaves its last segment of the parent without a status file, and so does pg_rewind.
+    pub(crate) fn follow(&mut self, cluster: &Cluster) {
+        self.pending.iter_mut().for_each(|it| it.is_set_aside = true);
+        let (wal, now) = (&cluster.wal, (cluster.copy, cluster.wal.timeline()));
+        let Some((copy, timeline)) = self.followed.replace(now).filter(|it| *it != now) else {
+            return;
+        };
+        if copy != cluster.copy {
+            return self.incomplete.clear();
+        }
+        let fork = wal.start_of(timeline + 1);
+        let (number, count) = (fork / SEGMENT_RECORDS, fork % SEGMENT_RECORDS);
+        if timeline < wal.timeline() && count > 0 {
+            let records = wal.after(fork - count, count);
+            self.incomplete.push(File::Segment { timeline, number, records });
+        }
+    }
+
+    /// Runs the checkpoint of a primary, which requests every old segment that has no status file.
+    pub(crate) fn request_incomplete(&mut self, system_identifier: u64, now: Millis) {
+        let request =
+            |file| Pending { system_identifier, file, completed_at: now, is_set_aside: false };
+        self.pending.extend(self.incomplete.drain(..).map(request));
+    }
+
+    /// Gives a segment a `.done` file.
+    pub(crate) fn mark_archived(&mut self, system_identifier: u64, id: SegmentId) {
+        self.incomplete.retain(|file| file.id() != Some(id));
+        self.pending.retain(|it| {
+            it.is_set_aside || (it.system_identifier, it.file.id()) != (system_identifier, Some(id))
+        });
+    }
+
     /// Loses the waiting files with their disk. A lost history file is not recorded, because every
     /// later leader on that history can archive it.
     pub(crate) fn lose(&mut self, archives: &mut Archives) {
@@ -82,7 +128,7 @@ impl WalFiles {
 
     /// Forgets which segments this host has written, because it can no longer archive the rest.
     pub(crate) fn forget_written(&mut self) {
-        self.written = None;
+        (self.written, self.progress) = (None, Progress::default());
     }
 
     /// Marks the segments within the first `length` records as ready, if this host wrote them.
@@ -95,7 +141,12 @@ impl WalFiles {
         written.next_segment = written.next_segment.max(complete.end);
         for file in complete.filter_map(|number| File::segment(&cluster.wal, number)) {
             let system_identifier = cluster.system_identifier;
-            self.pending.push_back(Pending { system_identifier, file, completed_at: now });
+            self.pending.push_back(Pending {
+                system_identifier,
+                file,
+                completed_at: now,
+                is_set_aside: false,
+            });
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Stores the WAL of both sites in their archives. It consumes no random numbers.
 use crate::engine::context::Context;
-use crate::model::archive::{File, SEGMENT_RECORDS, UnmanagedTimeline};
+use crate::model::archive::{Archive, File, Inheritance, SEGMENT_RECORDS, UnmanagedTimeline};
 use crate::model::host::Host;
 use crate::model::remote_site::RemoteSite;
 use crate::model::wal_files::{Pending, first_record};
@@ -8,6 +8,8 @@ use surus_pure::cluster::Millis;
 
 /// The time in ms after which all connected members know what one member has seen.
 const SPREADS_MS: Millis = 6_000;
+/// The number of records after which a checkpoint removes the segments of earlier timelines.
+const WAL_KEEP_RECORDS: usize = 8 * SEGMENT_RECORDS;
 
 /// Marks a primary's complete segments as ready, and archives the host's files that are due. After
 /// the primary has stopped, the daemon archives the remaining files.
@@ -18,7 +20,13 @@ pub(crate) fn run(host: &mut Host, ctx: &mut Context) {
         begin_timeline(host, ctx);
         if let Some(cluster) = host.postgres.cluster() {
             host.wal_files.collect_segments(cluster, host.postgres.flushed(), ctx.now);
+            let written = cluster.wal.len() - cluster.wal.start_of(cluster.wal.timeline());
+            if written > WAL_KEEP_RECORDS {
+                host.wal_files.request_incomplete(cluster.system_identifier, ctx.now);
+            }
         }
+    } else if let Some(cluster) = host.postgres.cluster().filter(|it| it.standby) {
+        host.wal_files.follow(cluster);
     }
     if host.postgres.removed {
         host.wal_files.lose(&mut ctx.archives);
@@ -30,12 +38,30 @@ pub(crate) fn run(host: &mut Host, ctx: &mut Context) {
     if !has_archiver || !can_archive(ctx) {
         return;
     }
-    let (pending, now) = (&mut host.wal_files.pending, ctx.now);
-    let is_due = |it: &&Pending| now >= it.completed_at.saturating_add(storage.lag_ms);
-    let due = pending.iter().take_while(is_due).count();
-    for Pending { system_identifier, file, .. } in pending.drain(..due) {
-        ctx.archives.own_mut(system_identifier).store(file);
+    let files = &mut host.wal_files;
+    while let Some(next) = files.pending.front() {
+        let archive = ctx.archives.own_mut(next.system_identifier);
+        let is_due = ctx.now >= next.completed_at.saturating_add(storage.lag_ms);
+        if !is_due || is_primary && blocks_archiver(archive, next) {
+            break;
+        }
+        let Some(Pending { system_identifier, file, .. }) = files.pending.pop_front() else {
+            break;
+        };
+        let is_own = files.progress.system_identifier == system_identifier.to_string();
+        if let (Some(id), true) = (file.id().filter(|_| is_own), archive.store(file)) {
+            files.progress.record_archived(id);
+        }
     }
+}
+
+/// Returns true if PostgreSQL's archiver fails on this segment forever. The operator removes the
+/// files of a server that was promoted without Surus.
+pub(crate) fn blocks_archiver(archive: &Archive, next: &Pending) -> bool {
+    let is_managed = |timeline| archive.unmanaged.iter().all(|it| it.timeline != timeline);
+    !next.is_set_aside
+        && next.file.id().is_some_and(|id| is_managed(id.timeline))
+        && archive.refuses(&next.file)
 }
 
 /// Returns true if this site's archive_command succeeds now.
@@ -57,6 +83,11 @@ pub(crate) fn begin_timeline(host: &mut Host, ctx: &mut Context) {
     let is_known = has_seen_second_primary(host, timeline, ctx.now);
     let archive = ctx.archives.own_mut(system_identifier);
     archive.backups.extend(first_record(cluster));
+    let files = &mut host.wal_files;
+    let retained = files.retains_from.take().filter(|(copy, _)| *copy == cluster.copy);
+    let (from, is_informed) =
+        (retained.map_or(u64::MAX, |it| it.1), files.progress.backlog().is_some());
+    archive.inheritances.insert(timeline, Inheritance { from, is_informed });
     if is_unmanaged && let Some(first_record) = first_record(cluster) {
         let begun = UnmanagedTimeline { timeline, first_record, is_knowingly_reused: false };
         archive.unmanaged.push(begun);
@@ -67,7 +98,8 @@ pub(crate) fn begin_timeline(host: &mut Host, ctx: &mut Context) {
     }
     if timeline > 1 && host.postgres.runs() {
         let file = File::History { timeline, switches: cluster.wal.history() };
-        let pending = Pending { system_identifier, file, completed_at: ctx.now };
+        let pending =
+            Pending { system_identifier, file, completed_at: ctx.now, is_set_aside: false };
         host.wal_files.pending.push_back(pending);
     }
 }

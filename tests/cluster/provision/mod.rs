@@ -8,6 +8,7 @@ pub(crate) mod corrections;
 pub(crate) mod delta;
 pub(crate) mod examples;
 pub(crate) mod inherited;
+pub(crate) mod inherited_wal;
 pub(crate) mod layouts;
 pub(crate) mod major_upgrade;
 pub(crate) mod manual;

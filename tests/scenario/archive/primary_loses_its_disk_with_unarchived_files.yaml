@@ -1,6 +1,6 @@
 scenario: >-
-  A new primary loses its disk before it has archived anything. Its segments are a gap in the archive,
-  but its successor archives its history file.
+  A new primary loses its disk before it has archived anything. Its successor archives its segments
+  and its history file.
 source: a restore to the latest timeline ends at the first ID that has no history file
 environment:
   archive: {}

@@ -2,15 +2,15 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::progress;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::wal::archive_history::Archiving;
-use crate::postgres::wal::archiver::ArchiveState;
 use surus_pure::cluster::Millis;
-use surus_pure::postgres::wal::partial_segment::{PendingFile, is_partial};
+use surus_pure::postgres::wal::archiving::disposition::{Kind, Role, WalFile};
 use surus_pure::problem::Problem;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(20);
@@ -34,7 +34,7 @@ impl Task for ArchiveBacklog {
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
         let server = context.server()?;
         let waiting = blocking(move || server.wal().waiting_for_archive()).await??;
-        for file in waiting.iter().filter(|name| is_partial(name)) {
+        for file in waiting.iter().filter(|name| name.ends_with(".partial")) {
             let skipped = Box::pin(skip_if_archived(context, file)).await;
             skipped.or_unknown(format_args!("check whether the archive has {file}"));
         }
@@ -51,20 +51,17 @@ impl Task for ArchiveBacklog {
     }
 }
 
-/// Skips a partial segment whose name is in the archive, because it would block the archiver.
+/// Looks up the name of a partial segment in the archive, because a duplicate blocks the archiver.
 async fn skip_if_archived(context: &NodeContext, file: &str) -> Result<(), Problem> {
     let Some(command) = context.configured_restore_command() else { return Ok(()) };
     let server = context.server()?;
-    let is_in_archive = server.restore_error(&command, file, CHECK_INTERVAL).await?.is_none();
-    let is_waiting = server.archive_state(file).await? == ArchiveState::Waiting;
-    let pending = PendingFile { name: file, is_in_archive, is_waiting };
-    if pending.is_skipped() {
-        tracing::info!("skipping {file}, because the archive already has a file with that name");
-        server.mark_archived(file).await?;
-        // The archiver sleeps for a minute after three failures.
-        server.reload().await?;
-    }
-    Ok(())
+    let is_name_in_archive = server.restore_error(&command, file, CHECK_INTERVAL).await?.is_none();
+    let mut listing = server.list_wal(Role::Primary, None).await?;
+    let status = listing.names.iter().position(|name| name == file);
+    let Some(status) = status.map(|at| listing.directory.files[at].status) else { return Ok(()) };
+    listing.names = vec![file.to_owned()];
+    listing.directory.files = vec![WalFile { kind: Kind::Partial { is_name_in_archive }, status }];
+    server.update_status_files(&listing, &progress::current(context)).await
 }
 
 impl ArchiveBacklog {
@@ -87,7 +84,10 @@ mod tests {
         let server = node.context.server().expect("the node has a server");
         let names =
             ["1", "2.partial", "3.partial"].map(|end| format!("00000001000000000000000{end}"));
-        server.mark_ready_for_archive(&names).expect("written");
+        for name in &names {
+            std::fs::write(server.wal().wal_dir().join(name), "").expect("written");
+            std::fs::write(server.wal().status_path(name, "ready"), "").expect("written");
+        }
         for name in [&names[0], &names[2]] {
             std::fs::write(node.dir.path().join(name), "").expect("written");
         }

@@ -1,17 +1,21 @@
 //! Archives a former primary's unarchived WAL before its data directory is changed.
 use std::time::Duration;
 
+use super::progress;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::wal::archive_history::Archiving;
 use crate::postgres::wal::archive_pending::{ArchiveOutcome, Originals, Preservation};
+use crate::postgres::wal::archive_status::Listing;
 use surus_pure::cluster::facts::DataDirectory;
 use surus_pure::cluster::failover::movable_wal::shared_until;
 use surus_pure::postgres::guc::recovery::setting_in;
 use surus_pure::postgres::guc::settings::parameter_text;
 use surus_pure::postgres::state::Role;
+use surus_pure::postgres::wal::archiving::disposition::{self, Disposition};
+use surus_pure::postgres::wal::archiving::segments::SegmentId;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// Total timeout for archiving all files. The remainder is retained in a separate directory, so
@@ -33,16 +37,30 @@ pub async fn segments_without_status(
     context: &NodeContext,
     server: &Server,
 ) -> Result<Vec<String>, Problem> {
-    let reader = server.clone();
-    let found = blocking(move || reader.segments_without_status()).await??;
-    if found.is_empty() || server.postmaster_handle().await?.is_some() {
-        return Ok(Vec::new());
+    Ok(list_stopped(context, server).await?.without_status(&progress::current(context)))
+}
+
+/// Lists the WAL of a stopped server. The list is empty if its status files must stay unchanged.
+async fn list_stopped(context: &NodeContext, server: &Server) -> Result<Listing, Problem> {
+    let mut listing = server.list_wal(disposition::Role::FormerPrimary, None).await?;
+    listing.directory.archives_in_recovery = archives_in_recovery(context, server).await;
+    let progress = progress::current(context);
+    let has_lost = !listing.without_status(&progress).is_empty();
+    if !has_lost && listing.with(&progress, Disposition::MarkArchived).is_empty() {
+        return Ok(listing);
     }
-    // A standby's segments are archived by its primary.
-    let data = server.inspect().await?.data;
-    let was_primary = matches!(data, DataDirectory::Present { was_primary: true, .. });
-    let waits = was_primary && archive(context, server).await != Archiving::Off;
-    Ok(if waits { found } else { Vec::new() })
+    if server.postmaster_handle().await?.is_some()
+        || archive(context, server).await == Archiving::Off
+    {
+        listing.directory.files.clear();
+    } else if has_lost {
+        // A standby's segments are archived by its primary.
+        let data = server.inspect().await?.data;
+        if !matches!(data, DataDirectory::Present { was_primary: true, .. }) {
+            listing.directory.role = disposition::Role::Standby;
+        }
+    }
+    Ok(listing)
 }
 
 /// Archives the pending WAL for up to `at_most` and retains any file that the archive rejects. Call
@@ -136,12 +154,9 @@ async fn archive_or_retain(
     if server.data().is_unaccepted_restore()? {
         return Ok(());
     }
-    let lost = segments_without_status(context, server).await?;
-    if !lost.is_empty() {
-        tracing::info!(segments = lost.len(), "recreating missing archive status files");
-        let writer = server.clone();
-        server.held.changing(move || writer.mark_ready_for_archive(&lost)).await??;
-    }
+    progress::record_stopped(context, server).await.or_unknown("record the archived WAL");
+    let listing = list_stopped(context, server).await?;
+    server.update_status_files(&listing, &progress::current(context)).await?;
     let reader = server.clone();
     let waiting = blocking(move || reader.wal().waiting_for_archive()).await??;
     if waiting.is_empty() || server.postmaster_handle().await?.is_some() {
@@ -159,6 +174,11 @@ async fn archive_or_retain(
         }
         Archiving::Library | Archiving::Waiting => left_to_library(waiting),
     };
+    if listing.is_described_by(&progress::current(context)) {
+        let names = outcome.archived.iter();
+        let archived = names.filter_map(|name| SegmentId::parse(name, listing.segment_bytes));
+        progress::update(context, |it| archived.for_each(|id| it.record_archived(id)));
+    }
     if outcome.left.is_empty() {
         report_unarchived(context, server).await;
         return Ok(());
@@ -174,8 +194,7 @@ async fn archive_or_retain(
             files,
             %dir,
             problem,
-            "could not archive this WAL, and no other node will archive it; it is retained in the \
-             given directory and will be retried"
+            "could not archive this WAL; it is retained in the given directory and will be retried"
         ),
     }
     Ok(())
@@ -249,6 +268,13 @@ async fn configured_archive(context: &NodeContext, server: &Server) -> Result<Ar
     Ok(command.map_or(Archiving::Off, Archiving::Command))
 }
 
+/// Returns true if archive_mode is `always`, so that each member may have its own archive.
+pub(super) async fn archives_in_recovery(context: &NodeContext, server: &Server) -> bool {
+    // If the settings are unreadable, nothing is archived or removed.
+    let mode = primary_setting(context, server, "archive_mode").await;
+    mode.map_or(true, |mode| mode.is_some_and(|mode| mode.eq_ignore_ascii_case("always")))
+}
+
 fn is_on(mode: String) -> bool {
     ["on", "always", "true", "yes", "1"].contains(&mode.to_lowercase().as_str())
 }
@@ -265,6 +291,9 @@ pub(crate) async fn report_unarchived(context: &NodeContext, server: &Server) {
         names.retain(|name| !name.contains('.'));
         Ok(names)
     };
+    if !was_running {
+        progress::record_stopped(context, server).await.or_unknown("record the archived WAL");
+    }
     let found = blocking(list).await.and_then(|found| found);
     let Some(mut segments) = found.or_unknown("list the unarchived WAL") else { return };
     // Status files can remain from a time when archive_mode was on.

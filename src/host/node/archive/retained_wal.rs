@@ -1,8 +1,13 @@
-//! Archives the WAL that a former primary has retained, while the node is in service.
+//! Archives the WAL that this member has set aside or inherited, while the node is in service.
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::pending_wal::{archive, describe, primary_setting, report_unarchived};
+use super::inherited_wal::InheritedWal;
+use super::pending_wal::{
+    archive, archives_in_recovery, describe, primary_setting, report_unarchived,
+};
+use super::set_aside::SetAside;
+use crate::log::warn_once::OrUnknown;
 use crate::node::task::{Schedule, Scope, Task, during};
 use crate::node::{NodeContext, config_files};
 use crate::os::clock;
@@ -33,6 +38,7 @@ pub(crate) struct RetainedWal {
     archived: u64,
     /// The file at which the last attempt gave up; empty if it reached all files.
     refused_last: String,
+    inherited: InheritedWal,
     /// True once this task has run archive_command, for which the archiver may still be waiting.
     has_run_command: bool,
 }
@@ -45,11 +51,15 @@ impl Task for RetainedWal {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
+        if let Err(problem) = self.inherited.archive(context).await {
+            context.warn_of_failure(&problem.to_string());
+        }
         let is_due = self.backoff.is_due(clock::now(), context.backoff_conditions());
         let is_retry = is_due && self.backoff.has_failed();
         if clock::now() < self.check_at && !is_retry {
             return Ok(());
         }
+        remove_archived(context).await.or_unknown("remove retained WAL that is in the archive");
         let archived =
             if is_due { self.archive(context, &context.server()?).await } else { Ok(()) };
         // A start that overlaps the end of the command writes its files later, so this is repeated.
@@ -75,7 +85,7 @@ impl RetainedWal {
         }
         let archiving = archive(context, server).await;
         let found = inspect(context, server, &archiving).await?;
-        let last = &mut self.refused_last;
+        let (last, segments) = (&mut self.refused_last, SetAside::find(context, server).await?);
         let (attempt, delays) = match (&archiving, current(context, found).route()) {
             (Archiving::Off | Archiving::Waiting, _) => return Ok(()),
             (_, Route::Archiver) => {
@@ -97,7 +107,8 @@ impl RetainedWal {
             }
         };
         // An attempt that a change of role has ended is neither a failure nor a success.
-        let Some(outcome) = attempt else { return Ok(()) };
+        let Some(outcome) = attempt else { return segments.record_removed(context, server).await };
+        let outcome = async { segments.settle(context, server, outcome?).await }.await;
         let result = outcome.and_then(|outcome| self.evaluate(server, outcome));
         match result {
             Ok(()) => self.backoff.record_success(),
@@ -121,6 +132,16 @@ impl RetainedWal {
             )),
         }
     }
+}
+
+/// Removes the segments that another member has archived, unless each may have its own archive.
+async fn remove_archived(context: &NodeContext) -> Result<(), Problem> {
+    let server = context.server()?;
+    let segments = SetAside::find(context, &server).await?;
+    if segments.is_empty() || archives_in_recovery(context, &server).await {
+        return Ok(());
+    }
+    segments.remove_archived(context, &server).await
 }
 
 /// Returns the circumstances that the server's processes and files show.

@@ -17,12 +17,12 @@ use surus_pure::problem::Problem;
 /// Queries the WAL file that last failed to archive. A standby is skipped unless it archives
 /// itself, because it keeps the statistics from its time as leader.
 ///
-/// The archive may refuse an old history file that Surus offers again. That failure is skipped:
-/// only PostgreSQL's own status files are empty.
+/// A file that Surus has offered or withdrawn blocks nothing, so its failure is skipped. Only
+/// PostgreSQL's own status files are empty.
 const REFUSED_WAL: &str = "SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver
     WHERE last_failed_time > coalesce(last_archived_time, '-infinity')
-    AND (last_failed_wal NOT LIKE '%.history' OR 0 = (pg_catalog.pg_stat_file(
-        'pg_wal/archive_status/' || last_failed_wal || '.ready', true)).size)
+    AND 0 = (pg_catalog.pg_stat_file(
+        'pg_wal/archive_status/' || last_failed_wal || '.ready', true)).size
     AND (pg_catalog.current_setting('archive_mode') = 'always'
         OR pg_catalog.current_setting('archive_mode') = 'on' AND NOT pg_catalog.pg_is_in_recovery())";
 

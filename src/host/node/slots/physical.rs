@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
+use crate::node::archive::progress;
 use crate::node::health::monitor;
 use crate::node::slots::logical;
 use crate::node::task::{Schedule, Scope, Task};
@@ -15,6 +16,8 @@ use surus_pure::cluster::slots::Step;
 use surus_pure::cluster::slots::retention::{Space, WalUse, retained_alone, retains_old_wal};
 use surus_pure::node::slots::release::{RetentionDecision, Shortage};
 use surus_pure::node::slots::{Node, Slots, keeps_unused_slots, release};
+use surus_pure::postgres::slot::ARCHIVE_SLOT;
+use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The interval of [`WalRelease`] while a slot retains old WAL. `loop_wait` may be much longer.
@@ -43,8 +46,11 @@ fn with_node<T>(context: &NodeContext, decide: impl FnOnce(Node<'_>) -> Option<T
 /// Creates, advances and drops this node's slots. Called by housekeeping.
 pub async fn maintain_slots(context: &Rc<NodeContext>) {
     let Ok(server) = context.server() else { return };
+    let archived = progress::current(context);
     let decide = |node: Node<'_>| {
-        Some((node.slots()?, release::holding_back_vacuum(node), node.sql.clone()))
+        let begin_of = |number: u64, bytes: u64| Lsn(number.saturating_mul(bytes));
+        let slots = node.slots()?.with_archive_slot(node, &archived, begin_of);
+        Some((slots, release::holding_back_vacuum(node), node.sql.clone()))
     };
     let Some((mut slots, with_needless_xmin, sql)) = with_node(context, decide) else {
         context.seen.borrow_mut().server.failures.physical_slots = None;
@@ -52,9 +58,8 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
     };
     read_segment_size(context, &server, &sql).await;
     slots.steps.retain(|(name, _)| !context.seen.borrow().released_slots.contains(name));
-    for slot in
-        slots.kept.iter().filter(|name| sql.slots.iter().any(|s| s.lost && s.name == **name))
-    {
+    let is_lost = |name: &&String| sql.slots.iter().any(|s| s.lost && s.name == **name);
+    for slot in slots.kept.iter().filter(|name| *name != ARCHIVE_SLOT).filter(is_lost) {
         tracing::warn!(
             "recreating {slot}, a slot that PostgreSQL has invalidated; the slot's member may \
              need to be reinitialized"
@@ -179,9 +184,13 @@ fn announce_release(
     space: Space,
 ) -> Vec<String> {
     for slot in due {
+        let consequence = match slot.name == ARCHIVE_SLOT {
+            true => "the archive has a gap unless another member archives that WAL",
+            false => "its client may need the archive or a new copy",
+        };
         let text = format!(
             "gave up the replication slot {} because it retained {} of WAL and only {} were free; \
-             its client may need the archive or a new copy",
+             {consequence}",
             slot.name,
             units::size(slot.retained_bytes(node.sql.position())),
             units::size(space.free)
@@ -244,7 +253,6 @@ mod tests {
     use surus_pure::cluster::slots::Orphans;
     use surus_pure::cluster::state::Pause;
     use surus_pure::postgres::state::PgState;
-    use surus_pure::postgres::wal::lsn::Lsn;
 
     /// An operator who alerts on warnings must not be woken by a planned stop.
     #[actix::test]

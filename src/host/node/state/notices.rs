@@ -4,6 +4,7 @@
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::Facts;
 use surus_pure::cluster::stop::describe_unclean;
+use surus_pure::postgres::wal::archiving::progress::Progress;
 
 /// How long a past event is reported, in ms.
 const DROPPED_NOTICE_MS: Millis = 3_600_000;
@@ -33,6 +34,8 @@ pub struct Notices {
     pub(super) unarchived_wal: Option<(String, usize)>,
     /// The value of [`Facts::archived_histories`].
     pub(crate) archived_histories: Option<u32>,
+    /// The value of [`Facts::archive_progress`].
+    pub(crate) archive_progress: Progress,
 }
 
 impl Notices {
@@ -69,6 +72,7 @@ impl Notices {
     pub(crate) fn add_events(&self, facts: &mut Facts, now: Millis) {
         facts.unarchived_wal.clone_from(&self.unarchived_wal);
         facts.archived_histories = self.archived_histories;
+        facts.archive_progress = self.archive_progress.published();
         if let Some(whom) = &self.shutdown_waits_for {
             facts.shutdown_waits_for = Some(whom.clone());
         }

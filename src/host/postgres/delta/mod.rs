@@ -182,7 +182,7 @@ impl Copier {
         if let Some(file) = work.run(source).await?.first() {
             return Err(wal_range::removed(&file.path));
         }
-        work.files.iter().try_for_each(|file| target.mark_archived(&file.path))
+        Ok(())
     }
 
     fn work(&self, source: &Source, to: &Target, files: Vec<File>, rules: PageRules) -> Arc<Work> {

@@ -88,12 +88,6 @@ impl Target {
         allocated.at("write", &path)
     }
 
-    /// Marks a WAL file as archived, because archiving it is the task of the source's primary.
-    pub fn mark_archived(&self, path: &str) -> Result<(), Problem> {
-        let status = path.replacen(WAL, ARCHIVE_STATUS, 1) + ".done";
-        open(&self.data_dir.join(status)).map(drop)
-    }
-
     /// Flushes all files, and then writes the two that make the directory a startable backup.
     pub fn finish(self, label: &[u8], control: &[u8]) -> Result<(), Problem> {
         // Linux keeps a page that it failed to write in its cache. The next attempt would read the

@@ -125,15 +125,15 @@ impl Server {
         // Only a rewind whose outcome is unknown needs the fingerprint.
         self.held.changing(move || server.data().forget_fingerprint().ok()).await?;
         if result.is_ok()
-            && let Err(problem) = self.exclude_abandoned_wal_from_archive().await
-        {
-            tracing::warn!(%problem, "could not exclude the abandoned WAL from archiving");
-        }
-        if result.is_ok()
             && has_modified
             && let Err(problem) = self.remove_abandoned_segments().await
         {
             tracing::warn!(%problem, "could not remove the WAL of the abandoned timeline");
+        }
+        if result.is_ok()
+            && let Err(problem) = self.mark_copied_wal().await
+        {
+            tracing::warn!(%problem, "could not exclude the source's WAL from archiving");
         }
         if uses_syncfs && result.is_ok() {
             result = self.flush().await;

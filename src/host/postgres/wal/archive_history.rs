@@ -24,7 +24,7 @@ const HISTORY_BATCH_SIZE: u32 = 16;
 const REPORTED_MAX: usize = 8;
 /// Timeout for one run of archive_command on a file of a few lines.
 const ARCHIVE_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// The same timeout for archive_library.
+/// The same timeout for archive_library. Both begin again whenever the archiver completes a file.
 const LIBRARY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of archiving the histories below the leader's timeline.
@@ -195,6 +195,10 @@ impl Server {
         let archived = self.archive_by(archiving, number).await;
         let server = self.clone();
         self.held.changing(move || server.files().write(&path, PLACEHOLDER_HISTORY)).await??;
+        // A replica may have archived the placeholder. It is harmless beside the leader's history.
+        if archived.is_err() && self.archive_mode().await.is_ok_and(|mode| mode == "always") {
+            return self.archive_by(archiving, number).await;
+        }
         archived
     }
 

@@ -1,8 +1,8 @@
-//! Archives the WAL that only this server can archive, before anything removes it.
+//! Archives a former primary's pending WAL, before anything removes it.
 //!
 //! A primary keeps a completed segment until archive_command has succeeded for it (`.ready`). Once
-//! the server is a standby, PostgreSQL leaves archiving to the new leader and removes the segment,
-//! while the new leader treats the WAL that it received as already archived.
+//! the server is a standby, PostgreSQL leaves archiving to the new leader and removes the segment.
+//! The new leader may not have that segment.
 //!
 //! Before a stopped primary changes its role, its archive_command is therefore run for all waiting
 //! files, as PostgreSQL would do. Files that fail or would take too long are preserved in
@@ -28,8 +28,8 @@ const COMMAND_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 /// Minimum timeout for one run if the files can be preserved instead. A short timeout keeps a hung
 /// archive from blocking the node.
 const COMMAND_TIMEOUT_MIN: Duration = Duration::from_secs(3);
-/// Timeout for the server's archiver, which may first work through a part of its own backlog.
-const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(600);
+/// The permitted standstill of the server's archiver.
+pub(crate) const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(600);
 /// Number of consecutive failures after which the archive is treated as unavailable.
 const FAILURES_MAX: u32 = 2;
 
@@ -205,16 +205,22 @@ impl Server {
         }
         outcome.left.extend(preserved);
         if outcome.left.is_empty() {
-            let dir = self.wal().unarchived_dir();
-            for dir in [dir.join("archive_status"), dir] {
-                // a directory with other files is kept
-                self.files().at(&dir, || fs::remove_dir(&dir)).ok();
-            }
+            self.remove_unarchived_dir_if_empty().await?;
         }
         Ok(outcome)
     }
 
-    async fn remove_preserved(&self, name: &str) -> Result<(), Problem> {
+    pub(crate) async fn remove_unarchived_dir_if_empty(&self) -> Result<(), Problem> {
+        let (server, dir) = (self.clone(), self.wal().unarchived_dir());
+        blocking(move || {
+            for dir in [dir.join("archive_status"), dir] {
+                server.files().at(&dir, || fs::remove_dir(&dir)).ok();
+            }
+        })
+        .await
+    }
+
+    pub(crate) async fn remove_preserved(&self, name: &str) -> Result<(), Problem> {
         // Remove the status file first, because the archiver would fail forever on a status file
         // without its WAL file.
         let paths =
@@ -243,7 +249,7 @@ impl Wal<'_> {
     }
 
     /// Like [`Wal::mark_archived_blocking`], but does not sync the directory.
-    fn rename_status_file(&self, name: &str) -> Result<(), Problem> {
+    pub(super) fn rename_status_file(&self, name: &str) -> Result<(), Problem> {
         let status = self.status_dir().join(name);
         let named = |end: &str| procfs::with_suffix(&status, end);
         let (ready, done) = (named(".ready"), named(".done"));

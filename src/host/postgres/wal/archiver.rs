@@ -5,6 +5,7 @@
 //! The archiver handles history files first and then the oldest segment, and does not continue
 //! until that file is archived. A request that the archive rejects is therefore withdrawn. If this
 //! daemon exits first, the next run of the daemon or the next server start withdraws it.
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -50,9 +51,9 @@ pub(crate) enum ArchiveState {
 }
 
 impl Server {
-    /// Asks the running server to archive a file in pg_wal within `at_most`, which should exceed
-    /// the time of PostgreSQL's three attempts at one-second intervals. The request is withdrawn if
-    /// the archive rejects the file.
+    /// Asks the running server to archive a file in pg_wal. The request is withdrawn if the archive
+    /// rejects the file, or if the archiver completes no file within `at_most`. That time should
+    /// exceed PostgreSQL's three attempts at one-second intervals.
     ///
     /// # Errors
     /// Returns an error if no server is running or the server does not archive the file.
@@ -110,6 +111,12 @@ impl Server {
     pub(super) async fn request_archiving(&self, file: &str) -> Result<(), Problem> {
         let (server, name) = (self.clone(), file.to_owned());
         self.held.changing(move || server.wal().request_archiving(&name)).await?
+    }
+
+    /// Returns the archive_mode of the running server: `off`, `on` or `always`.
+    pub(crate) async fn archive_mode(&self) -> Result<String, Problem> {
+        let mode = self.session("Surus archive").await?.value("SHOW archive_mode").await?;
+        Ok(mode.unwrap_or_default())
     }
 
     /// Returns the PID of the server's archiver, if it has one.
@@ -229,7 +236,7 @@ impl Server {
     }
 
     /// Makes the archiver look for `.ready` files now instead of within a minute.
-    async fn wake_archiver(&self) -> Result<(), Problem> {
+    pub(super) async fn wake_archiver(&self) -> Result<(), Problem> {
         let (postmaster, pid) = (self.running_postmaster().await?, self.archiver_pid().await?);
         match pid.map(|pid| postmaster.child(pid)).transpose()?.flatten() {
             Some(archiver) => archiver.signal(Signal::USR1).context("could not wake the archiver"),
@@ -238,10 +245,17 @@ impl Server {
         }
     }
 
-    /// Wakes the archiver, and waits until it has marked the file as archived.
+    /// Returns the names of the files that are waiting for the archiver.
+    async fn archiver_queue(&self) -> Result<BTreeSet<String>, Problem> {
+        let server = self.clone();
+        Ok(BTreeSet::from_iter(blocking(move || server.wal().waiting_for_archive()).await??))
+    }
+
+    /// Wakes the archiver, and waits until it has marked the file as archived. The archiver first
+    /// finishes the files of its last directory scan, so each of them extends the time.
     async fn wait_until_archived(&self, file: &str, at_most: Duration) -> Result<(), Problem> {
         self.wake_archiver().await?;
-        let started = Instant::now();
+        let (mut queue, mut started) = (self.archiver_queue().await?, Instant::now());
         loop {
             match self.archive_state(file).await? {
                 ArchiveState::Archived => return Ok(()),
@@ -253,7 +267,11 @@ impl Server {
                     );
                 }
                 ArchiveState::Waiting if started.elapsed() > at_most => {
-                    return Err(problem!("PostgreSQL did not archive the file within {at_most:?}"));
+                    let earlier = std::mem::replace(&mut queue, self.archiver_queue().await?);
+                    if earlier.is_subset(&queue) {
+                        return Err(problem!("PostgreSQL archived no file within {at_most:?}"));
+                    }
+                    started = Instant::now();
                 }
                 ArchiveState::Waiting => tokio::time::sleep(POLL_INTERVAL).await,
             }
@@ -326,7 +344,7 @@ impl Wal<'_> {
         Ok(!left.is_empty())
     }
 
-    fn status_path(&self, file: &str, extension: &str) -> PathBuf {
+    pub(crate) fn status_path(&self, file: &str, extension: &str) -> PathBuf {
         self.status_dir().join(format!("{file}.{extension}"))
     }
 
@@ -412,5 +430,21 @@ mod tests {
             };
             assert_eq!((exists("ready"), exists("done")), (false, is_archived));
         }
+    }
+
+    /// The archiver takes a history file first only if PostgreSQL itself has requested that file.
+    #[tokio::test]
+    async fn request_waits_while_archiver_completes_other_files() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        for number in 1..=20 {
+            fs::write(server.wal().status_path(&format!("{number:024X}"), "ready"), "")
+                .expect("written");
+        }
+        let takes = "for it in *.ready; do sleep 0.1; mv $it ${it%.ready}.done; done";
+        let script =
+            format!("trap '(cd pg_wal/archive_status; {takes})' HUP\nwhile :; do sleep 0.01; done");
+        let _running = Process::start(&server, "postgres", &script);
+        assert_eq!(server.archive_by_server("a.history", Duration::from_secs(1)).await, Ok(()));
     }
 }

@@ -84,6 +84,24 @@ impl Server {
         Ok(found.ok().filter(|identifier| *identifier != 0).map(|it| it.to_string()))
     }
 
+    /// Returns true if the restore `command` provides the same bytes as the file `name` in `dir`.
+    ///
+    /// # Errors
+    /// Returns an error if the command cannot be run, is killed or times out.
+    pub(crate) async fn has_identical(
+        &self,
+        command: &str,
+        (dir, name): (&Path, &str),
+        timeout: Duration,
+    ) -> Result<bool, Problem> {
+        let local = dir.join(name);
+        let compare = move |server: &Server, path: &Path| {
+            let is_fetched = server.files().exists(path)?;
+            is_fetched.then(|| server.wal().are_equal(&local, path)).transpose()
+        };
+        Ok(self.fetch_from_archive(command, name, timeout, compare).await? == Ok(true))
+    }
+
     /// Requests a history file or a segment with the restore `command`, and discards the file.
     pub(crate) async fn sample_archive(
         &self,

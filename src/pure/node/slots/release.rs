@@ -3,7 +3,7 @@ use super::{Node, find_slot};
 use crate::cluster::facts::sql::{Slot, SqlFacts};
 use crate::cluster::slots::retention::{Space, WalUse, is_declared, retained_alone};
 use crate::cluster::state::Member;
-use crate::postgres::slot::slot_name;
+use crate::postgres::slot::{ARCHIVE_SLOT, slot_name};
 
 /// Starts the name of the temporary slot that a delta copy holds on its source.
 const DELTA_PREFIX: &str = "surus_delta_";
@@ -97,13 +97,14 @@ impl Shortage {
     }
 }
 
-/// Returns true for a slot that Surus keeps for a member, and for a slot that would be dropped
-/// after `member_slots_ttl` anyway. The first kind is included during a pause.
+/// Returns true for a slot that Surus keeps for a member or for the archive, and for a slot that
+/// would be dropped after `member_slots_ttl` anyway. The first kind is included during a pause.
 fn is_expendable(node: Node<'_>, slot: &Slot) -> bool {
     let is_for_member = slot.name.starts_with(DELTA_PREFIX)
         || node.cluster.members.values().any(|member| slot_name(&member.name) == slot.name);
     let is_unclaimed = !slot.active && !node.cluster.is_paused();
-    slot.physical && !is_declared(slot, node.dynamic) && (is_for_member || is_unclaimed)
+    let is_undeclared = !is_declared(slot, node.dynamic) && (is_for_member || is_unclaimed);
+    slot.physical && (is_undeclared || slot.name == ARCHIVE_SLOT)
 }
 
 /// Returns the inactive member slots whose `xmin` protects no query, and only holds back VACUUM.
@@ -247,6 +248,7 @@ mod tests {
         assert_eq!(dropped(&slots, 9, false), ["n2"], "n3 is not the cause");
         assert_eq!(dropped(&slots, 9, true), ["n2"], "a pause must not stop the cluster");
         assert_eq!(dropped(&slots, 11, false), [""; 0], "the disk has enough space");
+        assert_eq!(dropped(&[behind(ARCHIVE_SLOT, 60)], 9, true), [ARCHIVE_SLOT]);
         let slow = ["n2", "surus_delta_7"].map(|name| Slot { active: true, ..behind(name, 60) });
         assert_eq!(dropped(&slow, 9, false), ["n2", "surus_delta_7"]);
     }

@@ -1,13 +1,18 @@
 //! Checks I-AR: once the faults have ended, a restore from any backup on the primary's history
 //! reaches the newest archived commit. The restore follows `latest`, as PostgreSQL does.
 //!
-//! The check disregards the damage that Surus has not caused: segments that were lost with the
-//! primary's disk, and the files of a server that was promoted without Surus. It does not disregard
-//! a missing history file, or a timeline ID that Surus has knowingly used a second time.
+//! The primary's archiver must not be blocked (P13).
+//!
+//! The check disregards the files of a server that was promoted without Surus. It disregards a
+//! segment that was lost with the primary's disk only if a successor could not retain it, and the
+//! gap is reported. It does not disregard a missing history file, or a timeline ID that Surus has
+//! knowingly used a second time.
 use crate::engine::world::World;
 use crate::model::archive::{Archive, File, SEGMENT_RECORDS, Site};
 use crate::model::daemon::Sighting;
+use crate::postgres::archiver::blocks_archiver;
 use crate::postgres::wal::Wal;
+use surus_pure::postgres::wal::archiving::segments::SegmentId;
 
 /// Records which daemons have received the report of a second primary.
 pub(crate) fn watch_second_primaries(world: &mut World) {
@@ -39,7 +44,12 @@ pub(crate) fn shortfall(world: &World) -> Option<String> {
     let Some((archive, end)) = archive.and_then(|it| Some((it, it.end_of(wal.timeline())?))) else {
         return Some(format!("the archive has no WAL of timeline {}", wal.timeline()));
     };
-    let archive = &without_outside_damage(archive, wal);
+    let files = &world.hosts[world.leader()?].wal_files;
+    if let Some(next) = files.pending.front().filter(|next| blocks_archiver(archive, next)) {
+        return Some(format!("the primary's archiver is blocked by {:?}", next.file.id()?));
+    }
+    let gap = files.progress.backlog().and_then(|it| it.gap).map(|(first, _)| first);
+    let archive = &without_outside_damage(archive, wal, gap);
     let ancestors = wal.history().into_iter().map(|switch| switch.timeline);
     let starts = ancestors.chain([wal.timeline()]).map(|timeline| wal.start_of(timeline));
     // A backup from before a major upgrade, or before the other site wrote, needs another archive.
@@ -49,11 +59,13 @@ pub(crate) fn shortfall(world: &World) -> Option<String> {
 }
 
 /// Returns the archive as it would be without the damage that Surus has not caused. `wal` is the
-/// primary's.
-fn without_outside_damage(archive: &Archive, wal: &Wal) -> Archive {
+/// primary's, and `gap` is the first segment that the primary reports as missing.
+fn without_outside_damage(archive: &Archive, wal: &Wal, gap: Option<SegmentId>) -> Archive {
     let mut intact = archive.clone();
     for segment in &archive.lost_segments {
-        intact.store(segment.clone());
+        if segment.id().is_some_and(|id| may_be_missing(archive, id, gap)) {
+            intact.store(segment.clone());
+        }
     }
     let history = wal.history();
     for other in archive.unmanaged.iter().filter(|it| !it.is_knowingly_reused) {
@@ -73,6 +85,14 @@ fn without_outside_damage(archive: &Archive, wal: &Wal) -> Archive {
         }
     }
     intact
+}
+
+/// Returns true if a later primary did not have to retain a lost segment, and either the gap is
+/// reported or a primary could not know of it.
+fn may_be_missing(archive: &Archive, id: SegmentId, gap: Option<SegmentId>) -> bool {
+    let later = || archive.inheritances.range(id.timeline + 1..).map(|(_, it)| it);
+    later().any(|it| it.from > id.number)
+        && (gap.is_some_and(|first| first <= id) || later().any(|it| !it.is_informed))
 }
 
 fn complete_segments(wal: &Wal, wanted: u32) -> impl Iterator<Item = File> {
@@ -107,9 +127,11 @@ mod tests {
     use super::*;
     use crate::fault::{Fault, Target};
     use crate::inject::inject;
+    use crate::model::archive::Inheritance;
     use crate::plan::Plan;
     use crate::plan::archive::Storage;
     use crate::testing::run_until;
+    use surus_pure::postgres::slot::ARCHIVE_SLOT;
 
     #[test]
     fn foreign_latest_timeline_is_reported() {
@@ -129,7 +151,16 @@ mod tests {
     }
 
     #[test]
-    fn only_segments_that_were_lost_with_their_disk_may_be_missing() {
+    fn lost_segment_may_be_missing_only_if_successor_lacked_it_and_reports_it() {
+        let (mut archive, id) = (Archive::default(), SegmentId { timeline: 1, number: 5 });
+        for (from, gap, expected) in [(5, Some(id), false), (6, None, false), (6, Some(id), true)] {
+            archive.inheritances.insert(2, Inheritance { from, is_informed: true });
+            assert_eq!(may_be_missing(&archive, id, gap), expected, "{from} {gap:?}");
+        }
+    }
+
+    #[test]
+    fn successor_archives_segments_that_were_lost_with_their_disk() {
         let mut world = World::new(Plan::quiet(1, 3));
         world.ctx.environment.archive = Some(Storage::default());
         world.ctx.environment.archiver_fails_ms = Some((15_000, 25_000));
@@ -138,8 +169,11 @@ mod tests {
         run_until(&mut world, 45_000);
         assert_eq!(shortfall(&world), None);
         let archive = world.ctx.archives.own_mut(world.checks.identity.expect("a cluster exists"));
-        assert!(archive.lost_segments.len() > 1, "the primary had a backlog");
-        archive.lost_segments.remove(0);
-        assert!(shortfall(&world).is_some_and(|it| it.contains("timeline 1 follows timeline 2")));
+        let lost: Vec<_> = archive.lost_segments.iter().filter_map(File::id).collect();
+        assert!(lost.len() > 2, "the primary had a backlog");
+        assert!(lost[..lost.len() - 1].iter().all(|id| archive.has(*id)));
+        let leader = &world.hosts[world.leader().expect("a leader")];
+        let slots = &leader.postgres.cluster().expect("the leader has data").slots;
+        assert!(!slots.all.contains_key(ARCHIVE_SLOT));
     }
 }

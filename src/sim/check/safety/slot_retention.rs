@@ -17,7 +17,7 @@ use surus_pure::cluster::facts::sql::Slot;
 use surus_pure::cluster::slots::flushed_position;
 use surus_pure::cluster::state::CopyId;
 use surus_pure::node::slots::{Node, awaits_successor, keeps_unused_slots};
-use surus_pure::postgres::slot::slot_name;
+use surus_pure::postgres::slot::{ARCHIVE_SLOT, slot_name};
 use surus_pure::postgres::wal::lsn::Lsn;
 
 /// The state at the start of one slot maintenance round.
@@ -85,7 +85,9 @@ pub fn rules(round: &Round<'_>, unclaimed: &mut BTreeMap<String, Millis>) -> Vec
     }
     let names: BTreeSet<&String> = round.slots.all.keys().chain(clients.keys()).collect();
     let mut rules = Vec::new();
-    for name in names.into_iter().filter(|name| !is_for_other_role(&round.node, name)) {
+    // I-AR covers the slot for the archive.
+    let names = names.into_iter().filter(|name| *name != ARCHIVE_SLOT);
+    for name in names.filter(|name| !is_for_other_role(&round.node, name)) {
         let ttl_ms = round.node.dynamic.member_slots_ttl_ms;
         let is_expired = unclaimed.get(name).is_some_and(|since| round.now >= since + ttl_ms);
         let of = match is_expired {

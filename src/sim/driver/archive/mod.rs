@@ -1,3 +1,4 @@
-//! The daemon's work on the timeline history files in the archive.
+//! The daemon's work on the WAL archive.
 pub(crate) mod history_files;
+pub(crate) mod progress;
 pub(crate) mod recovery_timeline;
