@@ -73,7 +73,8 @@ pub fn foreign_wal(segment: &str, system_identifier: &str) -> Finding {
 /// Reports the streaming archivers that lack the history file of a skipped timeline ID.
 pub(super) fn skipped_timeline(snapshot: &Snapshot) -> Vec<Finding> {
     let Some(facts) = snapshot.primary_facts() else { return Vec::new() };
-    let backup_at = None;
+    let reports = snapshot.view.facts.values();
+    let backup_at = reports.filter_map(|it| it.facts.archive_progress.as_ref()?.backup_at).max();
     let report = |sql| streamed::findings(&snapshot.view.cluster, sql, backup_at);
     valid_sql_facts(facts).map(report).unwrap_or_default()
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::cluster::facts::sql::{Slot, SqlFacts, Walsender};
 use crate::cluster::state::ClusterState;
 use crate::doctor::{Finding, warning};
-use crate::postgres::slot::slot_name;
+use crate::postgres::slot::{ARCHIVE_SLOT, slot_name};
 use crate::postgres::wal::lsn::Lsn;
 
 /// Returns one finding for each streaming archiver of `primary`, unless the last backup, at the
@@ -19,9 +19,11 @@ pub(super) fn findings(
 ) -> Vec<Finding> {
     let skip = last_skip(cluster, primary.timeline).filter(|(_, at)| backup_at <= Some(*at));
     let Some((skipped, _)) = skip else { return Vec::new() };
-    let is_member =
-        |slot: &Slot| cluster.members.values().any(|it| slot_name(&it.name) == slot.name);
-    let slots = primary.slots.iter().filter(|it| !is_member(it) && may_archive(it, primary));
+    let is_own = |slot: &Slot| {
+        slot.name == ARCHIVE_SLOT
+            || cluster.members.values().any(|it| slot_name(&it.name) == slot.name)
+    };
+    let slots = primary.slots.iter().filter(|it| !is_own(it) && may_archive(it, primary));
     let report = |slot: &Slot| {
         let text = format!(
             "a streaming archiver on slot {} cannot get the history file of the skipped timeline \
