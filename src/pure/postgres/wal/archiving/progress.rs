@@ -67,9 +67,10 @@ impl Progress {
         self.primary?.backlog
     }
 
-    /// Returns the record for the member's facts, or `None` if no primary has ever archived.
+    /// Returns the record for the member's facts, or `None` if it has neither a report nor a backup.
     pub fn published(&self) -> Option<Box<Progress>> {
-        self.primary.map(|_| Box::new(self.clone()))
+        // A backup also matters to a cluster whose only archive is that of pg_receivewal.
+        (self.primary.is_some() || self.backup_at.is_some()).then(|| Box::new(self.clone()))
     }
 
     /// Adopts the `reports` of the other members. Each is paired with true if it is the leader's.
