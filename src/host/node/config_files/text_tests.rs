@@ -459,7 +459,7 @@ async fn former_archive_stays_configured_until_member_is_writable() {
     let node = node("");
     let server = node.context.server().expect("the node has a server");
     let needs = async |command: &str| {
-        let text = format!("restore_command = '{command}'\n");
+        let text = format!("include 'postgresql.base.conf'\nrestore_command = '{command}'\n");
         std::fs::write(server.data_dir.join("postgresql.conf"), text).expect("written");
         let restores = setting_in(&conf(&node, Some(None)).await, "restore_command");
         (needs_former_archive(&node.context, &server).await, restores)
