@@ -118,7 +118,9 @@ impl Server {
         });
         let last = last.or(with_status.max());
         // A segment is set aside before it is marked, so this directory must be read last.
-        let preserved = self.preserved_files()?;
+        let dir = wal.unarchived_dir();
+        let is_file = self.files().at(&dir, || fs::metadata(&dir)).is_ok_and(|it| !it.is_dir());
+        let preserved = if is_file { Vec::new() } else { self.preserved_files()? };
         let set_aside = preserved.iter().filter_map(|it| SegmentId::parse(it, segment_bytes));
         let set_aside = set_aside.collect();
         let directory =

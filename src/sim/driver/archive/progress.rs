@@ -98,10 +98,11 @@ fn list(
     }
     files.extend(wal_files.incomplete.iter().filter_map(File::id).map(|id| (id, Status::Missing)));
     files.extend(waiting(false).map(|id| (id, Status::Ready)));
+    let last = files.iter().rev().find(|(_, status)| **status != Status::Missing).map(|it| *it.0);
     let file = |(id, status)| WalFile { kind: Kind::Segment(id), status };
     Directory {
         role,
-        last: Some(history.at(current)),
+        last,
         history,
         archives_in_recovery: false,
         files: files.into_iter().map(file).collect(),
