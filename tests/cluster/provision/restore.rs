@@ -181,7 +181,9 @@ fn restore_follows_timeline_beyond_missing_history_file() {
     fs::write(origin.data().join("recovery.signal"), "").expect("written");
     let settings =
         "restore_command = false\nrecovery_target_timeline = current\nhot_standby = off\n";
-    fs::write(origin.data().join("postgresql.auto.conf"), settings).expect("written");
+    let auto_conf = origin.data().join("postgresql.auto.conf");
+    let own = fs::read_to_string(&auto_conf).expect("the file exists");
+    fs::write(auto_conf, own + settings).expect("written");
     origin.start();
     let pid_file = origin.data().join("postmaster.pid");
     wait_until("the promotion", 30, || {
