@@ -20,6 +20,7 @@ use crate::postgres::Postgres;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::poll_sequence::PollSequence;
 use surus_pure::cluster::membership::node_key::NodeKey;
+use surus_pure::cluster::sort_order::OrderReport;
 use surus_pure::cluster::state::Member;
 use surus_pure::consensus::io::Input;
 use surus_pure::consensus::message::{FoundingStatus, Greeting};
@@ -50,6 +51,8 @@ pub(crate) struct Impairments {
     pub watchdog_failed: bool,
     /// The wall-clock time at which `pre_promote` failed.
     pub pre_promote_failed: Option<String>,
+    /// The member's sort order, if it differs from the recorded one.
+    pub sort_order: Option<Box<OrderReport>>,
 }
 
 /// One host of the cluster.

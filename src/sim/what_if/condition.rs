@@ -2,7 +2,7 @@
 //! the entire simulation, because the dump does not show whether it will end.
 use surus_pure::cluster::facts::{DataDirectory, Facts, Phase};
 use surus_pure::cluster::failover::eligibility::{Ineligible, may_lead};
-use surus_pure::cluster::state::Member;
+use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::config::Tags;
 use surus_pure::postgres::state::PgState;
 
@@ -21,6 +21,7 @@ pub(super) enum Condition {
 
 /// What a working member reports about its server.
 pub(super) struct Expected<'a> {
+    pub cluster: &'a ClusterState,
     pub system_identifier: &'a str,
     pub timeline: u32,
     pub in_recovery: bool,
@@ -44,6 +45,10 @@ impl Condition {
             cannot_stream: expected.streams && (!streams || is_stalled),
             watchdog_failed: facts.watchdog_failed,
             pre_promote_failed: facts.pre_promote_failed.clone(),
+            sort_order: facts
+                .sort_order
+                .clone()
+                .filter(|_| expected.cluster.sorts_differently(facts)),
         })
     }
 
@@ -63,12 +68,14 @@ impl Condition {
                 cannot_stream,
                 watchdog_failed,
                 pre_promote_failed,
+                sort_order,
             }) => {
                 let declined = pre_promote_failed.clone();
                 let reasons = [
                     cannot_stream.then(|| String::from("does not stream")),
                     watchdog_failed.then(|| Ineligible::WatchdogUnusable.to_string()),
                     declined.map(|at| Ineligible::PrePromoteFailed { at }.to_string()),
+                    sort_order.as_ref().map(|_| Ineligible::SortsDifferently.to_string()),
                 ];
                 let reasons: Vec<String> = reasons.into_iter().flatten().collect();
                 (!reasons.is_empty()).then(|| lasting(&reasons.join(" and ")))

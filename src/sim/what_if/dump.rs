@@ -212,6 +212,7 @@ fn members(
         let (record, holds_lease) = (&cluster.members[id], Some(*id) == holder);
         let facts = report.as_ref().map(|report| &report.facts);
         let expected = Expected {
+            cluster,
             system_identifier,
             timeline,
             in_recovery: is_standby_cluster || !holds_lease,

@@ -103,6 +103,18 @@ fn member_that_could_not_be_promoted_is_not_promoted() {
     }
 }
 
+#[test]
+fn member_with_another_sort_order_does_not_become_leader() {
+    let (mut dump, order) = (dump(), |hash| json!({"en": {"database": "postgres", "hash": hash}}));
+    dump["cluster"]["sort_order"] = json!({"version": 1, "collations": order("old")});
+    dump["facts"]["33"]["facts"]["sort_order"] = json!({"own": order("new")});
+    assert_predicts(
+        &dump,
+        &["kill n1"],
+        &["n3 sorts text differently", "no server accepts writes"],
+    );
+}
+
 fn merge(value: &mut Value, change: Value) {
     match change {
         Value::Object(fields) if value.is_object() => {

@@ -38,6 +38,13 @@ fn wait_for_check(cluster: &Cluster, k: usize, path: &str, code: u16) {
     wait_until(&format!("{path} to return {code} on node {k}"), 60, responds);
 }
 
+/// Starts a daemon, and checks that the order is known as soon as it reports a running server.
+fn start_without_reads(cluster: &mut Cluster, k: usize) {
+    start(cluster, k);
+    wait_for_check(cluster, k, "/health", 200);
+    assert_eq!(http::get(&cluster.nodes[k].rest(), "/replica").map(|it| it.0), Some(503));
+}
+
 /// Follows the guide to upgrading the operating system. Danish sorts `aa` last.
 #[test]
 fn member_with_another_order_leads_only_after_a_confirmation() {
@@ -58,9 +65,9 @@ fn member_with_another_order_leads_only_after_a_confirmation() {
     // One host is updated while its server is stopped, and the other while it is running.
     assert_eq!(cluster.nodes[new].stop(60), Some(0));
     [new, other].iter().for_each(|k| install(&locales(&cluster, *k), "da_DK").expect("localedef"));
-    start(&mut cluster, new);
-    wait_for_check(&cluster, new, "/health", 200);
-    assert_eq!(http::get(&cluster.nodes[new].rest(), "/replica").map(|it| it.0), Some(503));
+    start_without_reads(&mut cluster, new);
+    cluster.nodes[new].kill_daemon();
+    start_without_reads(&mut cluster, new);
     wait_for_check(&cluster, other, "/replica", 503);
     cluster.wait_settled(90);
     let (_, refusal) = cluster.ctl(old, &["switchover", "--force"]);

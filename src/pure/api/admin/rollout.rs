@@ -86,10 +86,9 @@ pub fn awaits_configuration(snapshot: &Snapshot) -> bool {
 /// # Errors
 /// Returns the response if the restart cannot be started.
 pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Value, Option<Command>), Answer> {
-    let (cluster, Request { options, dry_run }) = (&snapshot.view.cluster, request);
+    let (cluster, Request { mut options, dry_run }) = (&snapshot.view.cluster, request);
     let previous = cluster.rollout.as_deref();
     let version = previous.map_or(0, |it| it.version);
-    let command = Command::Rollout { change: Change::Start { version, options: options.clone() } };
     if previous.is_some_and(RollingRestart::is_active) {
         let text = "a rolling restart is already scheduled or in progress; see `surus ctl list`, \
                     or cancel it with `surus ctl restart --cancel`";
@@ -101,6 +100,10 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Value, Option<Co
     }
     let no_leader = || Answer::new(503, "the cluster has no leader; see `surus ctl why`");
     let survey = survey(snapshot).ok_or_else(no_leader)?;
+    if plan::lacks_successor_with_same_order(&survey) {
+        (options.in_place, options.switch_back) = (true, false);
+    }
+    let command = Command::Rollout { change: Change::Start { version, options: options.clone() } };
     let restart = RollingRestart::started(previous, options);
     let turns = plan::turns(&survey, &restart);
     let blocked = plan::blocks_commits(&survey, &turns);
@@ -136,6 +139,10 @@ fn described(survey: &Survey, turns: &[Planned]) -> Vec<Value> {
                  empty its unlogged tables"
                 )
             }
+            Way::InPlace if plan::lacks_successor_with_same_order(survey) => format!(
+                "restart the leader {name} in place, which interrupts writes; the replicas sort text \
+                 differently, and so will {name} if its host has the same update"
+            ),
             Way::InPlace => format!("restart the leader {name} in place, which interrupts writes"),
             Way::Lowering => format!(
                 "restart the leader {name} in place, which interrupts writes; a switchover cannot \

@@ -77,6 +77,15 @@ pub(crate) fn turns(survey: &Survey, restart: &RollingRestart) -> Vec<Planned> {
     turns
 }
 
+/// Returns true if the sort order leaves the leader without a successor. A restart that begins so
+/// restarts the leader in place. If a replica differs only after its own restart, the restart waits
+/// instead, because the leader would probably load the same library.
+pub(crate) fn lacks_successor_with_same_order(survey: &Survey) -> bool {
+    let differs = |id| survey.facts.get(&id).is_some_and(|it| survey.cluster.sorts_differently(it));
+    let mut able = survey.replicas().filter(|(_, it)| !it.tags.nofailover() && !it.tags.nostream());
+    able.next().is_some_and(|(id, _)| differs(id)) && able.all(|(id, _)| differs(id))
+}
+
 fn way_of_leader(survey: &Survey, restart: &RollingRestart) -> Way {
     // A standby leader's limits are bound by its remote primary, whatever the order.
     let leader = survey.facts.get(&survey.leader);

@@ -1,7 +1,9 @@
 //! Tests of the record and of the comparison with it.
 use super::*;
+use crate::cluster::facts::Facts;
 use crate::cluster::facts::sql::SqlFacts;
-use crate::cluster::state::{Lease, Member, Purpose, Standby};
+use crate::cluster::state::command::{Command, Outcome};
+use crate::cluster::state::{ClusterState, Lease, Member, Purpose, Standby};
 use crate::config::SafeDefaults;
 
 fn orders(hashes: &[(&str, &str)]) -> Orders {

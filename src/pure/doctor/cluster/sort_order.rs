@@ -48,9 +48,11 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::api::admin::rollout;
     use crate::api::admin::sort_order::record;
     use crate::api::admin::switchover::{self, Action};
     use crate::api::health;
+    use crate::cluster::rollout::Way;
     use crate::cluster::sort_order::tests::make_different;
     use crate::config::SafeDefaults;
     use crate::doctor::Severity;
@@ -116,5 +118,20 @@ mod tests {
         assert_eq!(code(&made), Some(200));
         made.view.facts.get_mut(&1).expect("the leader").facts.sort_order = None;
         assert_eq!(code(&made), Some(503));
+    }
+
+    #[test]
+    fn rolling_restart_is_in_place_if_every_replica_differs() {
+        let way = |made: &Fixture| {
+            let request = rollout::parse(&Default::default(), 0).expect("a valid request");
+            let (body, _) = rollout::accept(&snapshot(made), request).expect("a plan");
+            body["plan"][2]["way"].clone()
+        };
+        let mut made = with_difference(2);
+        made.view.own_id = 1;
+        assert_eq!(way(&made), json!(Way::Switchover));
+        let view = &mut made.view;
+        make_different(&mut view.cluster, &mut view.facts.get_mut(&3).expect("a member").facts);
+        assert_eq!(way(&made), json!(Way::InPlace));
     }
 }

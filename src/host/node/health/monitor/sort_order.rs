@@ -25,7 +25,7 @@ const WAIT_INTERVAL: Duration = Duration::from_millis(5);
 /// Starts the queries that are due after a poll with this result. For a standby that has just
 /// started, also waits a bounded time for its order.
 pub(super) async fn review(context: &Rc<NodeContext>, sql: &SqlFacts) {
-    if !context.dynamic().safe_defaults {
+    if context.view().cluster.safe_defaults.is_none() {
         return;
     }
     let server = sql.postmaster_start_time.clone();
