@@ -33,7 +33,8 @@ fn lose_primary_with_backlog(dir: &Path, use_slots: bool) -> Option<(Cluster, us
     let command =
         format!("test ! -e {archive}/down && test ! -f {archive}/%f && cp %p {archive}/%f");
     let parameters = json!({"archive_mode": "on", "archive_command": command});
-    let file = json!({"postgresql": {"parameters": parameters, "use_slots": use_slots}});
+    let file = json!({"postgresql": {"parameters": parameters},
+        "bootstrap": {"dcs": {"postgresql": {"use_slots": use_slots}}}});
     let mut cluster = Cluster::start_all(Spec { nodes: 3, file, ..Spec::steady() })?;
     let former = cluster.leader();
     let first = write_segment(&cluster, former, 1);
