@@ -114,13 +114,13 @@ pub fn check(survivors: &[Survivor], own: (u64, u64), given_up: &[String]) -> Re
                     "{name} accepts connections, but its state could not be read: {why}; stop it \
                      and compare with `surus recover --plan` on that node, or discard the entries \
                      that only it has with `{}`",
-                    option("--give-up", &name)
+                    option("--give-up", name)
                 ));
             }
         }
     }
     let Some((has_data, theirs, name)) = best else { return Ok(()) };
-    let give_up = option("--give-up", &name);
+    let give_up = option("--give-up", name);
     let advice = match has_data {
         true => "recover on that node, or",
         false => "it is a witness and cannot be recovered, so",

@@ -112,7 +112,7 @@ async fn recovery_uses_restricted_hba_and_raised_settings() {
     let arguments = files.expect("the files are rendered").arguments;
     let rules = arguments.iter().find_map(|all| all.strip_prefix("--hba_file="));
     let rules = std::fs::read_to_string(rules.expect("hba_file is set")).expect("written");
-    assert!(rules.lines().all(|rule| rule.contains("\"boss\",\"rep\"")), "{rules}");
+    assert_eq!(rules, "local all \"boss\" trust\n");
     assert!(arguments.iter().any(|all| all == "--max_connections=300"), "{arguments:?}");
 }
 
@@ -253,8 +253,8 @@ async fn initdb_receives_configured_options() {
     node.install_programs();
     let given = node.dir.path().join("given");
     let record_arguments = format!("echo $* > {}", given.display());
-    let script =
-        format!("case $1 in --help) echo ' --data-checksums';; *) {record_arguments};; esac");
+    let help = "printf ' --%s\\n' auth-local=M auth-host=M data-checksums";
+    let script = format!("case $1 in --help) {help};; *) {record_arguments};; esac");
     node.install("initdb", &script);
     let data = node.dir.path().join("data");
     std::fs::remove_dir_all(&data).and_then(|()| std::fs::create_dir(&data)).expect("emptied");
@@ -265,7 +265,7 @@ async fn initdb_receives_configured_options() {
     *node.context.config.write().expect("the lock is not poisoned") = Arc::new(config);
     create_cluster(&node.context, &Mode::Member, INITDB).await.expect("initdb succeeds");
     let given = std::fs::read_to_string(given).expect("initdb ran");
-    assert!(given.contains("--data-checksums"), "{given}");
+    assert!(given.contains("--auth-host=scram-sha-256 --data-checksums"), "{given}");
 }
 
 /// No server is listening, so any query would fail.

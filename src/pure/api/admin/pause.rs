@@ -133,14 +133,14 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
     let (beside, instead) = match cluster.leader() {
         Some(leader) if is_lost => (
             format!("although the leader is {leader}, which is unreachable"),
-            format!("make it the leader first: `{}`", failover(&one.name, Some(leader))),
+            format!("make it the leader first: `{}`", failover(one.name, Some(leader))),
         ),
         Some(leader) if !is_writable => (
             format!("although the leader is {leader}, which is not running as a primary"),
             format!(
                 "make it the leader first: stop PostgreSQL and then the daemon on {leader}, and \
                  run `{}`",
-                failover(&one.name, Some(leader))
+                failover(one.name, Some(leader))
             ),
         ),
         Some(leader) => {
@@ -151,7 +151,7 @@ pub fn may_resume(snapshot: &Snapshot, next: &Value, demote: &[&str]) -> Result<
             String::from("make it the leader with a failover first"),
         ),
     };
-    let all: Vec<_> = second.iter().map(|one| option("--demote", &one.name).to_string()).collect();
+    let all: Vec<_> = second.iter().map(|one| option("--demote", one.name).to_string()).collect();
     let all = all.join(" ");
     Err(Answer::new(
         409,
@@ -192,7 +192,7 @@ fn check_distinct_timelines(snapshot: &Snapshot, second: &[SecondPrimary]) -> Re
             "{one} and {other} are running as primaries on the same timeline, and no leader is \
              reachable; as standbys they could not be distinguished. Make one of them the leader \
              first: `{}`",
-            failover(&one.name, cluster.leader())
+            failover(one.name, cluster.leader())
         ),
     ))
 }

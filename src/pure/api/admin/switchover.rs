@@ -303,7 +303,7 @@ fn holder_can_hand_over(snapshot: &Snapshot) -> Result<(), Problem> {
         "leader {name} is unreachable, and its PostgreSQL may still be running because the cluster \
          is paused. Start its daemon, or make sure that PostgreSQL is not running there and \
          request a failover with {}",
-        option("--leader-is-down", &name)
+        option("--leader-is-down", name)
     ))
 }
 
