@@ -334,8 +334,8 @@ fn restricted_names_stay_in_their_modules() {
 fn only_listed_modules_spawn_work() {
     let allowed = "api/reload/credentials api/requests ha_loop/preparation ha_loop/rollout \
                    ha_loop/scheduled_restart health/monitor health/monitor/crash \
-                   health/monitor/held_wal health/monitor/postmaster standby/check \
-                   standby/restore_command task";
+                   health/monitor/held_wal health/monitor/postmaster \
+                   health/monitor/sort_order standby/check standby/restore_command task";
     let spawns = |it: &Source| {
         ["actix::spawn", "tokio::spawn", "detach"].iter().any(|n| it.names.contains(*n))
     };
