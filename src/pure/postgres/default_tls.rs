@@ -1,7 +1,7 @@
 //! The rules for the TLS that Surus enables by default: what conflicts with it, which settings
 //! Surus supplies to a server, and how a member verifies another member's server.
 //!
-//! The cluster's one-time decision is in `cluster/encryption.rs`.
+//! The cluster's one-time decision is in `cluster/encryption/decision.rs`.
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -40,7 +40,7 @@ pub fn in_every_role(settings: &PostgresSettings) -> [PostgresSettings; 3] {
 pub enum Supply {
     /// `ssl = on` and the generated certificate. The other members verify only such a server.
     Everything,
-    /// The operator has enabled `ssl`, and has no certificate.
+    /// The operator has no certificate, and has set `ssl` to on in only some places or roles.
     Certificate,
     /// The operator has named a certificate, and relies on the default of `ssl`.
     Switch,
@@ -71,6 +71,8 @@ pub struct OperatorTls {
     values: BTreeMap<String, String>,
     /// Whether any of the values of `ssl` is on.
     enables: bool,
+    /// Whether any of them is off.
+    disables: bool,
 }
 
 impl OperatorTls {
@@ -86,7 +88,9 @@ impl OperatorTls {
         let mut found = OperatorTls::default();
         for (name, text) in lines(false).chain(given).chain(lines(true)) {
             if name == SSL {
-                found.enables |= parse_bool(&Value::from(text.as_str())) != Some(false);
+                let value = parse_bool(&Value::from(text.as_str()));
+                found.enables |= value != Some(false);
+                found.disables |= value != Some(true);
             }
             if name == SSL || name.starts_with("ssl_") && !text.is_empty() {
                 found.values.insert(name, text);
@@ -112,7 +116,11 @@ impl OperatorTls {
         let mut pair = KEY_PAIR.into_iter().map(|(name, file)| (name, named(name).unwrap_or(file)));
         if named(SSL).is_some() {
             let needs_pair = self.enables && !names_pair && !pair.all(|(_, file)| exists(file));
-            return Ok(if needs_pair { Supply::Certificate } else { Supply::Nothing });
+            return Ok(match needs_pair {
+                false => Supply::Nothing,
+                true if self.disables => Supply::Certificate,
+                true => Supply::Everything,
+            });
         }
         let others = OTHER_FILES.into_iter().filter_map(|name| Some((name, named(name)?)));
         match pair.filter(|_| names_pair).chain(others).find(|(_, file)| !exists(file)) {

@@ -54,9 +54,13 @@ fn replication_stays_verified_when_certificate_and_rules_change() {
     assert!(all_verify());
 
     // The operator's setting wins, and the replicas no longer expect the generated certificate.
-    assert_eq!(cluster.ctl(primary, &["edit-config", "-p", "ssl=on", "--force"]).0, 0);
-    wait_until("the end of the verification", 60, || !all_verify());
-    reconnect(&cluster, primary);
+    let rules = "postgresql.pg_hba=['host all,replication all all scram-sha-256']";
+    let off = ["edit-config", "-p", "ssl=off", "-s", rules, "--force"];
+    assert_eq!(cluster.ctl(primary, &off).0, 0);
+    wait_until("streams without TLS", 60, || {
+        let is_plain = node.sql(ENCRYPTED_STREAMS).as_deref() == Some("0");
+        is_plain && cluster.streaming_from(primary).len() == 2
+    });
 }
 
 #[test]

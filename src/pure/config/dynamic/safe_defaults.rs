@@ -25,7 +25,7 @@ pub struct SafeDefaults {
     pub synchronous_node_count: u32,
     /// Applies only in a synchronous mode.
     pub synchronous_cross_site: CrossSite,
-    /// Whether Surus enables TLS in PostgreSQL. `None` until `cluster/encryption.rs` has decided.
+    /// Whether Surus enables TLS in PostgreSQL. `None` until the cluster has decided.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ssl: Option<bool>,
 }
