@@ -78,7 +78,8 @@ impl Server {
         running.is_absolute() && running != own && file_id(running) != file_id(&own)
     }
 
-    /// Writes the files that differ. Returns false if all three were up to date. This call blocks.
+    /// Writes the files that differ. Returns false if no setting or rule has changed. This call
+    /// blocks.
     pub fn write_conf_files(&self, files: &ConfFiles) -> Result<bool, Problem> {
         self.held.record_conf_generation(files.number);
         self.make_inner_config_dir()?;
@@ -94,7 +95,10 @@ impl Server {
         let mut written = self.held.written.lock();
         written.clear();
         if let Some(text) = &conf {
-            changed |= self.files().write_if_changed(&self.conf().conf_file(), text)?;
+            // An unreadable file is replaced, and counts as changed.
+            let before = self.files().read(&self.conf().conf_file()).ok().flatten();
+            changed |= self.files().write_if_changed(&self.conf().conf_file(), text)?
+                && before.is_none_or(|before| !has_same_settings(&before, text));
             written.push(Written::new(self.conf().conf_file(), text));
         }
         for (name, text) in [("pg_hba.conf", &files.pg_hba), ("pg_ident.conf", &files.pg_ident)] {
@@ -133,6 +137,12 @@ impl Server {
     pub fn fallback_hba(&self, lines: &[String]) -> Result<Option<String>, Problem> {
         self.conf().fallback_contents("pg_hba.conf", lines)
     }
+}
+
+/// Returns true if two versions of postgresql.conf differ only in lines that are comments.
+fn has_same_settings(one: &str, other: &str) -> bool {
+    let is_setting = |line: &&str| !line.starts_with('#');
+    one.lines().filter(is_setting).eq(other.lines().filter(is_setting))
 }
 
 impl Conf<'_> {
