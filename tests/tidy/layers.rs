@@ -146,6 +146,7 @@ const NODE: Rows = &[
     ("logins", "source"),
     ("diagnostics", "source logins health maintenance provision standby_cluster/settings"),
     ("config_files", "source health hooks"),
+    ("archive/retained_wal", "config_files"),
     ("standby", "source standby_cluster config_files"),
     ("standby/repair", "config_files flow_actor/ledger"),
     ("slots", "archive/progress source health config_files standby/repair"),

@@ -52,9 +52,9 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
         let slots = node.slots()?.with_archive_slot(node, &archived, begin_of);
         Some((slots, release::holding_back_vacuum(node), node.sql.clone()))
     };
+    let record_failure = |it| context.seen.borrow_mut().server.failures.physical_slots = it;
     let Some((mut slots, with_needless_xmin, sql)) = with_node(context, decide) else {
-        context.seen.borrow_mut().server.failures.physical_slots = None;
-        return;
+        return record_failure(None);
     };
     read_segment_size(context, &server, &sql).await;
     slots.steps.retain(|(name, _)| !context.seen.borrow().released_slots.contains(name));
@@ -72,8 +72,7 @@ pub async fn maintain_slots(context: &Rc<NodeContext>) {
                 *step == Step::Make && !changes.created.contains(name)
             };
             let is_refused = !changes.problems.is_empty() && slots.steps.iter().any(is_missing);
-            context.seen.borrow_mut().server.failures.physical_slots =
-                is_refused.then(|| changes.problems.join("; "));
+            record_failure(is_refused.then(|| changes.problems.join("; ")));
             for problem in &changes.problems {
                 context.warn_of_failed_query(&format!(
                     "could not update a replication slot: {problem}"
