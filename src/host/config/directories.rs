@@ -106,6 +106,7 @@ pub fn make_state_subdir(dir: &Path, account: Option<&Account>) -> std::io::Resu
         );
         return Ok(());
     }
+    dir.ancestors().take(2).try_for_each(allow_search)?;
     if meta.uid() != account.uid {
         return Ok(());
     }
@@ -113,6 +114,16 @@ pub fn make_state_subdir(dir: &Path, account: Option<&Account>) -> std::io::Resu
     lchown(dir, Some(0), Some(0))?;
     std::fs::set_permissions(dir, Permissions::from_mode(0o755))?;
     std::fs::read_dir(dir)?.try_for_each(|entry| reclaim(&entry?.path()))
+}
+
+/// Lets PostgreSQL's OS user reach its certificate below a directory of root's, which a strict umask
+/// may have made private. Each file in the directory has its own mode.
+fn allow_search(dir: &Path) -> std::io::Result<()> {
+    let meta = std::fs::metadata(dir)?;
+    if meta.uid() != 0 || meta.mode() & 0o001 != 0 {
+        return Ok(());
+    }
+    std::fs::set_permissions(dir, Permissions::from_mode(meta.mode() & 0o7777 | 0o001))
 }
 
 /// Creates the directory for PostgreSQL's OS user, which may not write to `raft.data_dir` itself.
@@ -265,5 +276,17 @@ mod tests {
             let owner = |path: &Path| fs::metadata(path).expect("there").uid();
             assert_eq!([&own, &state_file, &theirs].map(|it| owner(it)), [0, 0, account.uid]);
         }
+    }
+
+    /// Otherwise PostgreSQL could not read its certificate, and would run without TLS.
+    #[test]
+    fn private_state_directory_of_root_becomes_searchable() {
+        if !crate::testing::prerequisite::has_root() {
+            return;
+        }
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::set_permissions(dir.path(), Permissions::from_mode(0o700)).expect("chmod");
+        allow_search(dir.path()).expect("root owns the directory");
+        assert_eq!(dir.path().metadata().expect("the directory exists").mode() & 0o777, 0o701);
     }
 }
