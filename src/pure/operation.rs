@@ -29,7 +29,8 @@ pub enum Operation {
     /// earlier daemon run left running.
     InspectNode,
     /// Empties the data directory if the permission covers its contents. Data that replaced this
-    /// node's incomplete copy while no daemon was running is moved aside instead.
+    /// node's incomplete copy while no daemon was running is moved aside instead. If only a key of
+    /// the configuration permits the removal, the diverged WAL is saved first.
     ClearDataDirectory {
         /// The reason why the contents may be deleted.
         permission: WipePermission,
@@ -129,8 +130,8 @@ pub enum Operation {
         /// The leader, or the remote of a standby cluster.
         source: Source,
     },
-    /// Runs pg_rewind against the source while the server is stopped. If pg_rewind cannot be
-    /// attempted, the report is `Diverged` and the data is unchanged.
+    /// Saves the diverged WAL, and runs pg_rewind against the source while the server is stopped.
+    /// If pg_rewind cannot be attempted, the report is `Diverged` and the data is unchanged.
     Rewind {
         /// The server to synchronize with.
         source: Source,

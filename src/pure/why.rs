@@ -9,6 +9,7 @@ pub mod milestones;
 pub(crate) mod origin;
 pub(crate) mod outage;
 mod promotion;
+pub(crate) mod saved_wal;
 #[cfg(test)]
 mod tests;
 pub mod wait;
@@ -21,6 +22,7 @@ pub use self::change::{Candidate, Change, Phase, Requester};
 pub use self::loss::{Certainty, DataLoss};
 pub use self::outage::{MemberReason, Outage, OutageKind};
 pub use self::promotion::{Check, DryRun, Promotion, dry_run};
+pub use self::saved_wal::SavedCommits;
 use super::api::bodies::diagnosis::Diagnosis;
 use super::api::format::strip_output::without_output;
 use super::api::snapshot::Snapshot;
@@ -41,6 +43,9 @@ pub struct Explanation {
     pub last_change: Option<Change>,
     /// Whether each member could be promoted now, ordered by name.
     pub members: Vec<Promotion>,
+    /// The diverged WAL that the members have saved.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub saved_wal: Vec<SavedCommits>,
 }
 
 /// Explains the state of the cluster. Only a `trusted` reader sees error messages, which may contain
@@ -57,6 +62,7 @@ pub fn explain(snapshot: &Snapshot, trusted: bool) -> Explanation {
         last_change: change::last(snapshot, trusted)
             .map(|it| cutover::explain(&snapshot.view.cluster, it)),
         members: promotion::all(snapshot),
+        saved_wal: saved_wal::all(snapshot),
     }
 }
 

@@ -108,6 +108,7 @@ const HOST: Rows = &[
     ("rest/routes/read", "guard/suspension"),
     ("rest/routes/demotion", "config/local_member node/standby_cluster"),
     ("rest/routes/unlogged", "config/local_member postgres/recovery/unlogged"),
+    ("rest/routes/saved_wal", "config/local_member"),
     ("consensus", "fatal storage guard peer config rest_client daemon/panics"),
     ("node", "postgres storage guard peer config rest consensus"),
     ("node/flow_actor", "fatal operations"),
@@ -119,6 +120,7 @@ const HOST: Rows = &[
     ("node/maintenance/first_failures", "storage recent_logs"),
     ("operations", "postgres guard config consensus node"),
     ("operations/cutover/restore", "postgres node storage/durable/reserve"),
+    ("operations/cutover/saved_wal", "postgres node rest_client"),
     ("daemon", "fatal postgres storage guard config rest rest_client consensus node operations"),
 ];
 

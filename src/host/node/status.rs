@@ -188,6 +188,7 @@ impl NodeContext {
         add_activities(facts, seen);
         self.sort_order.borrow().add_to(facts);
         facts.tls = self.tls_facts();
+        facts.saved_wal.clone_from(&self.rest.handle.files().saved_wal);
         if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
             facts.reloads = Some(seen.reloads);
         }

@@ -3,6 +3,7 @@
 pub(crate) mod directories;
 mod reserve;
 pub(crate) mod restore;
+pub(super) mod saved_wal;
 mod trial;
 pub(crate) mod upgrade;
 

@@ -2,6 +2,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::diverged_wal::{self, Before};
 use crate::node::NodeContext;
 use crate::node::archive::pending_wal;
 use crate::node::provision::{free_space, preflight};
@@ -10,7 +11,7 @@ use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::inspect::{CLEARING, STARTED};
 use surus_pure::cluster::facts::{DataDirectory, Phase};
-use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, is_permitted_by};
+use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, is_permitted_by, must_save_wal};
 use surus_pure::operation::{REINITIALIZE, ReinitOptions, Report, WipePermission};
 use surus_pure::problem::{Problem, problem};
 use surus_pure::quoting::ctl;
@@ -31,8 +32,8 @@ const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// Returns an error if PostgreSQL is running, the permission does not cover the contents, the data
-/// disk is not mounted, no other member leads any longer, or WAL could be neither archived nor
-/// retained.
+/// disk is not mounted, no other member leads any longer, or WAL could not be archived, retained
+/// or saved.
 pub async fn clear(
     context: &Rc<NodeContext>,
     permission: WipePermission,
@@ -85,6 +86,9 @@ pub async fn clear(
     let may_remove = || ensure_replaceable(context, &server, &permission);
     await_leader(context, &permission, may_remove).await?;
     ensure_rebuild_possible(context, true).await?;
+    if must_save_wal(&permission) {
+        diverged_wal::save(context, &server, Before::Copy).await?;
+    }
     pending_wal::archive_pending_before_removal(context, &server, may_remove).await?;
     // Check again, because archiving may take minutes and the leader may have failed meanwhile.
     may_remove()?;
@@ -215,6 +219,11 @@ pub async fn move_aside(context: &Rc<NodeContext>, suffix: &str) -> Result<Repor
         free_space::for_copy_keeping_data(context, &server).await?;
         if found.unfinished.is_none() {
             ensure_rebuild_possible(context, false).await?;
+        }
+        // The directory keeps its WAL, but a restore reads only a save.
+        let saved = Box::pin(diverged_wal::try_save(context, &server, Before::Copy)).await;
+        if let Err(problem) = saved {
+            tracing::warn!(%problem, "only the data that is moved aside has the diverged WAL");
         }
     }
     server.ensure_exclusive().await?;

@@ -8,6 +8,7 @@
 pub mod bootstrap;
 pub(crate) mod cutover;
 pub mod data_directory;
+mod diverged_wal;
 pub mod guard;
 pub mod inspect;
 pub mod pg_rewind;
@@ -66,7 +67,9 @@ fn begin_in_restore<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op
         }
         Op::CreateCluster { method } => watched(Box::pin(async move {
             let created = bootstrap::create_cluster(node, mode, &method).await;
-            created.map_err(|why| recovery_target::options::explain_failed_method(node, why))
+            let explain = |why| recovery_target::options::explain_failed_method(node, why);
+            let report = created.map_err(explain)?;
+            cutover::saved_wal::stage(node).await.map(|()| report)
         })),
         Op::AwaitRecovery => watched(Box::pin(await_recovery(node))),
         Op::CheckTarget => Box::pin(check_target(node)),
@@ -113,7 +116,10 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
         Op::StartPostgres { start_as } if is_bootstrap_start(node, &start_as) => {
             Box::pin(with_retry(node, Nothing, move || start(node, start_as.clone())))
         }
-        Op::StartPostgres { start_as } => Box::pin(start(node, start_as)),
+        Op::StartPostgres { start_as } => Box::pin(async move {
+            diverged_wal::protect(node).await;
+            start(node, start_as).await
+        }),
         Op::StopPostgres { mode } => Box::pin(start_stop::stop(node, mode)),
         Op::Checkpoint => Box::pin(start_stop::checkpoint(node)),
         Op::WriteBuffers => Box::pin(start_stop::write_buffers(node)),

@@ -6,6 +6,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::diverged_wal::{self, Before};
 use super::rewind::{ensure_loss_reported, other_site, timeline_collision};
 use crate::log::warn_once::OrUnknown;
 use crate::node::archive::pending_wal;
@@ -170,7 +171,8 @@ async fn substitute_for_standby(
     }
 }
 
-/// Archives pending WAL, writes a standby's configuration files and prepares the source.
+/// Archives pending WAL, writes a standby's configuration files, prepares the source and saves the
+/// diverged WAL.
 async fn prepare(
     context: &Rc<NodeContext>,
     server: &Server,
@@ -205,6 +207,7 @@ async fn prepare(
     checkpoint_source(server, &own, (source, lineage.timeline)).await;
     // Check after the checkpoint, which recycles the source's old WAL files.
     check_fork_segment(server, &remote, (source, &lineage)).await?;
+    diverged_wal::save(context, server, Before::Rewind(source, &lineage)).await?;
     free_space::for_rewind_from(context, server, (source, &lineage)).await?;
     source::transient_refusal(&own, source).await.map(Setback::Blocked).map_or(Ok(()), Err)
 }

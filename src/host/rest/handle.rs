@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::storage::journal::Reader;
 use surus_pure::api::failsafe::PromiseRequest;
 use surus_pure::api::metrics::storage::DirectorySpace;
+use surus_pure::cluster::diverged_wal::saved::SavedWal;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
 use surus_pure::cluster::{Millis, RaftId};
@@ -20,6 +21,7 @@ use surus_pure::doctor::preflight::Report;
 use surus_pure::dump::first_failures::FirstFailures;
 use surus_pure::operation::ReinitOptions;
 use surus_pure::problem::Problem;
+use surus_pure::shared::Shared;
 use surus_pure::view::{LocalView, View};
 
 /// Minimum timeout for a change. It lets a reachable majority elect an arbiter after a failure.
@@ -100,6 +102,8 @@ pub(crate) struct FileStatus {
     pub(crate) crashes: u64,
     /// The errors of the last reload.
     pub(crate) reload_problems: Vec<String>,
+    /// The diverged WAL that this member has saved.
+    pub(crate) saved_wal: Option<Shared<Vec<SavedWal>>>,
 }
 
 /// The connection between the REST API and the daemon.

@@ -165,6 +165,7 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             },
             Err(refusal) => refusal,
         },
+        "saved-wal" => routes::saved_wal::get(request, handle).await,
         "dump" => {
             let trusted = auth::access::is_trusted(request, handle).await;
             let query = parameters(request.query_string());

@@ -20,6 +20,7 @@ pub mod wait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::diverged_wal::saved::SavedWal;
 use super::encryption::TlsFacts;
 use super::failover::last_leader::LastLeader;
 use super::progress::StepReport;
@@ -33,6 +34,7 @@ use crate::postgres::state::{PgState, Role};
 use crate::postgres::wal::archiving::progress::Progress;
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
+use crate::shared::Shared;
 use contradiction::Contradictions;
 use failure::Failure;
 use outage::{Component, Outage};
@@ -251,6 +253,9 @@ pub struct Facts {
     /// depends on the host.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sort_order: Option<Box<OrderReport>>,
+    /// The diverged WAL that the member has saved. `None` if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub saved_wal: Option<Shared<Vec<SavedWal>>>,
     /// The facts that the consensus adds. Their keys are at the top level of the JSON object.
     #[serde(flatten)]
     pub derived: Derived,
@@ -260,6 +265,11 @@ impl Facts {
     /// Returns the state of a logical slot on this node, if the node reports it.
     pub(crate) fn slot_copy(&self, name: &str) -> Option<CopyState> {
         self.slot_copies.as_ref()?.0.get(name).copied()
+    }
+
+    /// Returns the member's saves of diverged WAL.
+    pub(crate) fn saves(&self) -> &[SavedWal] {
+        self.saved_wal.as_deref().map_or(&[], Vec::as_slice)
     }
 
     /// Completes a driver's observations with what the consensus has added to the node's last

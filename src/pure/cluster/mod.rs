@@ -1,6 +1,7 @@
 //! The state that Raft replicates, and the rules that operate on it.
 pub mod consistency;
 pub mod cutover;
+pub mod diverged_wal;
 pub mod divergence;
 pub mod encryption;
 pub mod facts;

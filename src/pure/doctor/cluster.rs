@@ -1,5 +1,6 @@
 //! Findings about the whole cluster. Mutually reachable members report the same findings.
 pub(super) mod cutover;
+mod saved_wal;
 pub(super) mod sort_order;
 
 use std::collections::BTreeSet;
@@ -43,7 +44,7 @@ const LOG_LAG_MAX: u64 = 1_000;
 const SETTLE_MS: u64 = 5_000;
 
 pub fn findings(snapshot: &Snapshot) -> Vec<Finding> {
-    RULES.iter().filter_map(|rule| rule(snapshot)).collect()
+    RULES.iter().filter_map(|rule| rule(snapshot)).chain(saved_wal::findings(snapshot)).collect()
 }
 
 fn no_primary(snapshot: &Snapshot) -> Option<Finding> {
@@ -73,11 +74,7 @@ fn failover(snapshot: &Snapshot) -> Option<Finding> {
     snapshot.leader()?;
     let change = change::last(snapshot, false).filter(|change| change.cause.is_failure())?;
     snapshot.id_of(change.old_primary.as_deref()?)?;
-    let remedy = format!(
-        "run `surus ctl why` to see what was lost, because a rejoin discards those commits (see \
-         after-a-failover.md); {}",
-        change.remedy?
-    );
+    let remedy = format!("run `surus ctl why` to see what was lost; {}", change.remedy?);
     Some(warning("failover", format!("{}: {}", change.title, change.description), remedy))
 }
 

@@ -114,17 +114,6 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
     match id {
         _ if is_replaced => None,
         "unchecked" if has_any(&PREVENT_CHECKS) => None,
-        // This finding precedes that of the failover, and may advise starting the old primary.
-        "no_successor" | "no_synchronous" | "voters"
-            if finding.severity == Severity::Critical
-                && all.iter().any(|it| it.id == "failover") =>
-        {
-            let warning = "a rejoin of the old primary discards any commits that the failover lost";
-            // The findings are arranged again when the members' reports are merged.
-            let prefix = format!("{warning} (see after-a-failover.md); ");
-            let remedy = format!("{prefix}{}", finding.remedy.trim_start_matches(prefix.as_str()));
-            Some(Finding { remedy, ..finding.clone() })
-        }
         // These repeat the remedy of a replica, which is not to be started if it is running.
         "no_successor" | "no_synchronous" if all.iter().any(|it| it.id == "raft_unreachable") => {
             let mut isolated = all.iter().filter(|it| it.id == "raft_unreachable");
@@ -159,15 +148,6 @@ fn in_context(finding: &Finding, all: &[Finding]) -> Option<Finding> {
 mod tests {
     use super::*;
     use crate::doctor::{critical, warning};
-
-    #[test]
-    fn first_remedy_after_failover_warns_of_lost_commits() {
-        for id in ["no_successor", "no_synchronous", "voters"] {
-            let found =
-                arrange(&[warning("failover", "text", "remedy"), critical(id, "text", "start a")]);
-            assert!(found[0].remedy.contains("discards any commits"), "{found:?}");
-        }
-    }
 
     #[test]
     fn blocked_commits_precede_missing_successor() {

@@ -7,6 +7,7 @@ use crate::cluster::stop::Occasion;
 use crate::flow::cutover::{self, Cutover};
 use crate::flow::node;
 use crate::flow::node::Node;
+use crate::flow::rejoin::Rejoin;
 use crate::flow::replica_build::{self, ReplicaBuild};
 use crate::flow::restart::{self, Restart};
 use crate::flow::standby_leader::{self, StandbyLeader};
@@ -29,6 +30,7 @@ pub struct Flows {
     node_came_from: Option<node::State>,
     build: Known<ReplicaBuild>,
     standby_leader: Known<StandbyLeader>,
+    rejoin: Known<Rejoin>,
     restart: Known<Restart>,
     cutover: Known<Cutover>,
     switchover: Known<Switchover>,
@@ -65,6 +67,7 @@ impl Flows {
         }
         update_if_matching(&mut self.build, machine);
         update_if_matching(&mut self.standby_leader, machine);
+        update_if_matching(&mut self.rejoin, machine);
         update_if_matching(&mut self.restart, machine);
         update_if_matching(&mut self.cutover, machine);
         update_if_matching(&mut self.switchover, machine);
@@ -77,6 +80,7 @@ impl Flows {
             Node::ID => (self.node, self.node_came_from) = (None, None),
             ReplicaBuild::ID => self.build = None,
             StandbyLeader::ID => self.standby_leader = None,
+            Rejoin::ID => self.rejoin = None,
             Restart::ID => self.restart = None,
             Cutover::ID => self.cutover = None,
             Switchover::ID => self.switchover = None,
@@ -132,6 +136,11 @@ impl Flows {
     pub fn running_build(&self) -> Option<&(replica_build::State, ReplicaBuild)> {
         let builds = [node::State::Building, node::State::Initialising];
         self.build.as_ref().filter(|_| self.node_state().is_some_and(|at| builds.contains(&at)))
+    }
+
+    /// Returns the server with which the running rejoin has compared the local data.
+    pub fn rejoin_source(&self) -> Option<&Source> {
+        self.rejoin.as_ref().map(|(_, flow)| &flow.source)
     }
 
     /// Returns the upstream that PostgreSQL follows, according to this node's flows.

@@ -25,6 +25,12 @@ pub fn is_permitted_by(key: &str, settings: &PostgresSettings, dynamic: &Dynamic
     value == Some(true)
 }
 
+/// Returns true if the diverged WAL must be saved before a removal with this permission. A key in
+/// the configuration permits deleting the directory, but confirms the loss of no particular commit.
+pub fn must_save_wal(permission: &WipePermission) -> bool {
+    matches!(permission, WipePermission::Operator { what } if what != REINITIALIZE)
+}
+
 /// The decision about removing the local data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clearing {

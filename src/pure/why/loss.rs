@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 use crate::api::format::units::size;
 use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
-use crate::cluster::failover::previous::Previous;
-use crate::cluster::state::{ClusterState, Decision};
+use crate::cluster::failover::previous::{Previous, switch_point};
+use crate::cluster::state::ClusterState;
 use crate::postgres::wal::timeline_history::Switch;
 
 /// What is known about the commits that the new primary lacks.
@@ -34,16 +34,6 @@ pub struct DataLoss {
     pub position: Option<String>,
     /// The loss and its evidence as text.
     pub description: String,
-}
-
-/// Returns the point at which the winner of the grant at `index` started its timeline.
-pub(crate) fn switch_point(cluster: &ClusterState, index: usize) -> Option<Switch> {
-    let decision = &cluster.decisions[index];
-    let reserved = |it: &Decision| it.previous().map(|it| it.reserved).filter(|id| *id > 0);
-    let next = cluster.decisions[index + 1..].iter().find_map(reserved).unwrap_or(u32::MAX);
-    let recorded = reserved(decision).and_then(|own| cluster.timelines.first_between(own, next));
-    let timed = cluster.leader_changes.iter().find(|change| change.epoch == decision.epoch);
-    recorded.or_else(|| timed?.left)
 }
 
 /// Returns the loss of the grant at `index`, which replaced the primary `old`.

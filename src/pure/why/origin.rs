@@ -1,7 +1,6 @@
 //! Finds the primary that a grant replaced.
-use super::loss;
 use crate::cluster::failover::cause::Cause;
-use crate::cluster::failover::previous::Previous;
+use crate::cluster::failover::previous::{Previous, switch_point};
 use crate::cluster::state::ClusterState;
 
 /// Returns the last member that was the primary before the grant at `index`, and the index of the
@@ -23,7 +22,7 @@ pub(crate) fn origin(cluster: &ClusterState, index: usize) -> (usize, Option<Pre
         let failures =
             [Cause::StartFailed, Cause::PromotionFailed, Cause::WatchdogUnusable, Cause::DiskFull];
         let has_failed = failures.contains(&previous.cause) && previous.end.is_none();
-        has_failed && was_reserved && loss::switch_point(cluster, *before).is_none()
+        has_failed && was_reserved && switch_point(cluster, *before).is_none()
     };
     before.filter(never_served).map_or((index, Some(previous)), |before| origin(cluster, before))
 }

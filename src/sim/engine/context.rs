@@ -94,6 +94,10 @@ impl Context {
             first_config,
             settings: PostgresSettings {
                 use_pg_rewind: Some(plan.use_pg_rewind),
+                remove_data_directory_on_diverged_timelines: plan
+                    .environment
+                    .removes_diverged_data
+                    .then_some(true),
                 pre_promote: plan.pre_promote.then(String::new),
                 ..PostgresSettings::default()
             },

@@ -1,4 +1,5 @@
 //! Simulates the operations that clear, reuse or move the data, and identifies the data's cluster.
+use super::diverged_wal;
 use crate::check::safety::last_copy;
 use crate::engine::context::Context;
 use crate::engine::world::World;
@@ -6,7 +7,7 @@ use crate::model::daemon::{Progress, Work};
 use crate::model::host::Host;
 use crate::postgres::data_directory::Data;
 use surus_pure::cluster::Millis;
-use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX};
+use surus_pure::node::wipe_check::{Clearing, LEADER_MS_MAX, must_save_wal};
 use surus_pure::operation::{Report, WipePermission};
 
 /// The interval between checks of a leader that does not accept writes yet, in ms.
@@ -34,6 +35,9 @@ pub fn clear(world: &mut World, at: usize, work: &Work, permission: &WipePermiss
         }
     }
     if is_complete {
+        if must_save_wal(permission) && !diverged_wal::save_before_removal(world, at) {
+            return Progress::failed("the diverged WAL could not be saved");
+        }
         let finding = last_copy::removal(world, at, permission);
         world.checks.record("P4", finding);
     }

@@ -6,6 +6,7 @@
 mod bootstrap;
 mod cutover;
 pub mod data_directory;
+mod diverged_wal;
 mod guard;
 mod inspect;
 mod pg_rewind;

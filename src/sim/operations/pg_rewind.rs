@@ -1,4 +1,5 @@
 //! Simulates `Rewind`.
+use super::diverged_wal;
 use super::rewind::{conflicting_history, may_repair_from_remote};
 use crate::driver::long_step::prolong;
 use crate::engine::world::World;
@@ -88,6 +89,10 @@ fn attempt(
     };
     let copy = world.ctx.next_serial();
     let mixes = conflicting_history(world, at, from, &source.lineage(), true).is_some();
+    let own = world.hosts[at].postgres.cluster().map(|ours| ours.system_identifier);
+    if own == Some(source.system_identifier) && !mixes {
+        diverged_wal::save(world, at, &source, false);
+    }
     let Some(ours) = world.hosts[at].postgres.cluster_mut() else {
         return Err(Setback::Final("there is no data to rewind".into()));
     };

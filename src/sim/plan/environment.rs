@@ -32,6 +32,9 @@ pub struct Environment {
     /// Whether `synchronous_commit` is `local`. Only scenario files set this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub local_commits: bool,
+    /// Whether `remove_data_directory_on_diverged_timelines` is set. Only scenario files set this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub removes_diverged_data: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_receiver: Option<SlowReceiver>,
     /// Only scenario files set this.
@@ -90,6 +93,7 @@ pub(super) fn generate(plan: &Plan) -> Environment {
         archiver_fails_ms: rng.in_thousand(300).then_some((fails_at, fails_at + ms)),
         restore_free_bytes: rng.in_thousand(150).then_some(free),
         local_commits: false,
+        removes_diverged_data: false,
         failing_replay: None,
         smart_shutdown: None,
         tcp_backoff: rng.in_thousand(250),

@@ -3,5 +3,6 @@ pub(crate) mod fixture;
 mod histories;
 mod isolation;
 pub(crate) mod layout;
+mod lost_commits;
 mod restore;
 pub(crate) mod upgrade;

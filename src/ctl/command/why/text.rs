@@ -90,6 +90,13 @@ pub fn cluster(
         }
     }
     others.into_iter().for_each(|(name, found)| diagnosis(&mut page, name, found));
+    for saved in &explanation.saved_wal {
+        page.blank();
+        page.wrap("Saved WAL: ", &saved.member);
+        page.field("Place", &saved.path);
+        page.field("Contents", &saved.description);
+        page.field("To do", &saved.remedy);
+    }
     page.finish()
 }
 

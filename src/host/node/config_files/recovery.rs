@@ -104,7 +104,11 @@ async fn prepare(
     overrides: Parameters,
 ) -> Result<(ConfFiles, Restored), Problem> {
     let mut settings = read(context, server).await?;
-    let (how, kept) = plan(server, method, &settings)?;
+    let (mut how, mut kept) = plan(server, method, &settings)?;
+    if let Some(command) = how.parameters.get_mut(RESTORE_COMMAND).or(kept.get_mut(RESTORE_COMMAND))
+    {
+        server.prefer_staged_wal(command)?;
+    }
     // A restore's backup is of this cluster, so it inherits no other cluster's settings.
     let is_own = context.restore().is_some();
     if is_own {

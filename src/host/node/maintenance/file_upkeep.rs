@@ -1,9 +1,10 @@
 //! Runs the periodic work on files that is not urgent. It truncates PostgreSQL's log file, so that
 //! it does not fill the disk of the Raft log. It also saves the first failures of lasting faults,
-//! and searches for unlogged tables.
+//! checks the saved WAL, and searches for unlogged tables.
 use std::rc::Rc;
 
 use super::first_failures::Keeper;
+use super::saved_wal;
 use super::unlogged_rows::UnloggedSearch;
 use crate::node::NodeContext;
 use crate::node::task::{Schedule, Scope, Task};
@@ -28,7 +29,8 @@ impl Task for FileUpkeep {
         let server = context.server()?;
         let truncated = blocking(move || server.truncate_log()).await?;
         let saved = self.first_failures.run(context).await;
-        saved.and(truncated).and(self.unlogged.run(context).await)
+        let checked = saved_wal::refresh(context).await;
+        saved.and(truncated).and(checked).and(self.unlogged.run(context).await)
     }
 }
 

@@ -16,6 +16,7 @@ use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
 use surus_pure::quoting::ctl;
+use surus_pure::quoting::{CommandLine, ctl};
 
 /// Runs the preflight check for a copy of `source` by the current method of the running build. Data
 /// that will be removed counts as free space.
@@ -77,7 +78,18 @@ pub async fn for_rewind(context: &NodeContext, server: &Server) -> Result<(), Pr
     if !rejoins || context.settings().use_pg_rewind != Some(true) {
         return Ok(());
     }
-    server.check_free_space(None, false).await
+    server.check_free_space(None, false).await.map_err(|problem| with_way_out(context, &problem))
+}
+
+/// Adds the command that ends the wait of a diverged member for disk space.
+fn with_way_out(context: &NodeContext, problem: &Problem) -> Problem {
+    problem!("{problem}, or discard the diverged data with its commits: `{}`", discard(context))
+}
+
+/// Returns the command that replaces this member's data without saving its diverged WAL.
+pub(crate) fn discard(context: &NodeContext) -> CommandLine {
+    let config = context.config();
+    ctl("reinit").operand(&config.scope).operand(&config.name).flags("--force")
 }
 
 /// Frees space for the source's WAL on the file system of pg_wal when a node with diverged WAL
@@ -111,7 +123,8 @@ async fn free_wal_space(
         return Ok(());
     };
     let waiting = pending_wal::segments_without_status(context, server).await?;
-    server.free_wal_space(wanted, left.at, waiting).await
+    let freed = server.free_wal_space(wanted, left.at, waiting).await;
+    freed.map_err(|problem| with_way_out(context, &problem))
 }
 
 /// Checks that everything pg_rewind will copy from `source` fits on its file system. A pg_rewind

@@ -126,6 +126,8 @@ pub(super) async fn announce(
 ) -> Result<Report, Problem> {
     let server = context.server()?;
     let end = recovery_target::recovery_end(&server).await?;
+    let (cleaner, timeline) = (server.clone(), job.timeline);
+    server.held.changing(move || cleaner.unstage_wal(timeline)).await??;
     if job.is_drill
         && let Some(found) = foreign_history::found_by_drill(context, end.timeline)
     {

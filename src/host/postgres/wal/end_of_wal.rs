@@ -12,14 +12,14 @@ use surus_pure::postgres::wal::{self, HEAD_BYTES, Segment};
 use surus_pure::problem::{Problem, problem};
 
 /// Part of pg_waldump's message if no WAL follows an LSN.
-const NOTHING_FOLLOWS: &str = "could not find a valid record";
+pub(super) const NOTHING_FOLLOWS: &str = "could not find a valid record";
 
 /// pg_waldump's descriptions of the message in Surus's own test commits. Version 13 has the second.
-const PROBES: [&str; 2] =
+pub(super) const PROBES: [&str; 2] =
     ["MESSAGE transactional, prefix \"surus\"", "MESSAGE transactional message size 0 bytes"];
 
 /// Timeout for reading a complete segment, which may be as large as 1 GB.
-const SEGMENT_READ_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const SEGMENT_READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Number of bytes before the last segment that are read with it. A record is only known to be
 /// valid if it links to its predecessor, so the first record that is read may be stale data in a
@@ -172,7 +172,7 @@ impl Server {
         }
     }
 
-    fn waldump(&self, timeline: u32, begin: Lsn) -> Program {
+    pub(super) fn waldump(&self, timeline: u32, begin: Lsn) -> Program {
         self.tool("pg_waldump")
             .arg(format!("--path={}", self.data_dir.join("pg_wal").display()))
             .arg(format!("--timeline={timeline}"))

@@ -10,6 +10,7 @@ mod own_timeline;
 mod position;
 pub mod prune;
 mod same_wal;
+pub(crate) mod saved;
 mod skipped_timelines;
 pub(crate) mod timeline_fork;
 mod unfinished_timeline;

@@ -20,6 +20,7 @@ use crate::rest::server::unix_socket::{self, Local};
 use crate::rest::{Certified, Encrypted, Owner, current};
 use surus_pure::api::auth::admission::{self, Admission, Origin, Sender};
 use surus_pure::api::auth::basic::{self, Refusal};
+use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::config::value::cidr::Network;
 use surus_pure::config::{RestApi, RestRole, VerifyClient};
 
@@ -103,9 +104,7 @@ pub async fn check(request: &HttpRequest, handle: &Handle) -> Result<Caller, Rep
 
 /// Identifies an administrator if no login, allowlist or client certificate is configured.
 async fn admit_by_default(request: &HttpRequest, handle: &Handle) -> Result<Caller, Reply> {
-    let proof = request.conn_data::<Encrypted>().zip(request.headers().get(rest_proof::HEADER));
-    let keys = proof.map(|(Encrypted(binding), header)| binding.proved(header.as_bytes()));
-    let keys = keys.unwrap_or_default();
+    let keys = proved_keys(request);
     let is_forwarded = is_forwarded(request);
     let sender = Sender { origin: origin(request), is_forwarded, keys: &keys };
     let view = handle.view.borrow().clone();
@@ -120,6 +119,18 @@ async fn admit_by_default(request: &HttpRequest, handle: &Handle) -> Result<Call
         Admission::Refused(refusal) => return Err(refusal.into()),
     };
     Ok(Caller { name, role: RestRole::Admin })
+}
+
+/// Returns the node keys that the client has proved on this connection.
+fn proved_keys(request: &HttpRequest) -> Vec<NodeKey> {
+    let proof = request.conn_data::<Encrypted>().zip(request.headers().get(rest_proof::HEADER));
+    proof.map(|(Encrypted(binding), header)| binding.proved(header.as_bytes())).unwrap_or_default()
+}
+
+/// Returns true if the client has proved the node key of a member, whatever logins are configured.
+pub(crate) fn is_member(request: &HttpRequest, handle: &Handle) -> bool {
+    let (keys, view) = (proved_keys(request), handle.view.borrow().clone());
+    view.cluster.members.values().any(|member| member.key.is_some_and(|key| keys.contains(&key)))
 }
 
 fn origin(request: &HttpRequest) -> Origin {

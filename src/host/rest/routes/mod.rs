@@ -9,6 +9,7 @@ pub(crate) mod members;
 pub(crate) mod preflight;
 pub(crate) mod read;
 pub(crate) mod rollout;
+pub(crate) mod saved_wal;
 pub(crate) mod switchover;
 mod time_zone;
 pub(crate) mod tokens;

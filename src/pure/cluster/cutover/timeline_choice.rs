@@ -6,6 +6,8 @@
 use jiff::Timestamp;
 
 use super::{Job, PastSwitch, Restore, Target, TargetKind};
+use crate::cluster::diverged_wal::for_restore;
+use crate::cluster::facts::Facts;
 use crate::cluster::state::{ClusterState, HistoryRow};
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::Switch;
@@ -185,14 +187,19 @@ fn choices(doubt: &str, current: Option<u32>, others: &[Abandoned]) -> String {
     format!("{doubt}; add {}", all.join(" or "))
 }
 
-/// Returns the warnings about the history that `restore` follows, for its plan.
-pub(crate) fn warnings(cluster: &ClusterState, restore: &Restore) -> Vec<String> {
+/// Returns the warnings about the history that `restore` follows, for its plan. `reports` are those
+/// of the reachable members.
+pub(crate) fn warnings(
+    cluster: &ClusterState,
+    restore: &Restore,
+    reports: &[&Facts],
+) -> Vec<String> {
     let timeline = restore.timeline;
     let own =
         abandoned(cluster).iter().find(|it| it.timeline == timeline).and_then(Abandoned::until);
     let own =
         own.map(|time| format!("timeline {timeline} is an abandoned history, in use until {time}"));
-    [own, other_histories(cluster, restore), lost_commits(cluster, restore)]
+    [own, other_histories(cluster, restore), lost_commits(cluster, restore, reports)]
         .into_iter()
         .flatten()
         .collect()
@@ -209,20 +216,27 @@ pub fn other_histories(cluster: &ClusterState, restore: &Restore) -> Option<Stri
 }
 
 /// Warns if the first failover after the target time lost commits. Their times are not recorded,
-/// and the archive has them only if the former primary has returned.
-fn lost_commits(cluster: &ClusterState, restore: &Restore) -> Option<String> {
+/// and only a member's saved WAL has their last segment.
+fn lost_commits(cluster: &ClusterState, restore: &Restore, reports: &[&Facts]) -> Option<String> {
     let target = Some(&restore.target).filter(|it| it.kind == TargetKind::Time)?;
     let time: Timestamp = target.value.parse().ok()?;
     let next = cluster.history.iter().find(|row| time_of(row).is_some_and(|at| at > time))?;
     let left = Switch { timeline: next.timeline, at: next.lsn };
     let loss = cluster.losses.iter().find(|loss| loss.left == left)?;
     let has_commits = loss.found.as_ref().is_none_or(|found| found.commits > 0);
-    (has_commits && lineage(cluster, restore.timeline).contains(&left)).then(|| {
+    let (timeline, passes_fork) = (left.timeline, restore.timeline == left.timeline);
+    let consequence = match for_restore(cluster, timeline, reports.iter().copied()) {
+        Some(_) if passes_fork => return None,
+        Some(_) => format!("only --timeline {timeline} restores its commits"),
+        None => "its commits may not be restorable, because no reachable member has saved that WAL"
+            .into(),
+    };
+    let is_affected = passes_fork || lineage(cluster, restore.timeline).contains(&left);
+    (has_commits && is_affected).then(|| {
         format!(
             "the failover at {} lost the end of timeline {timeline}; if the target is in that \
-             part, only --timeline {timeline} restores its commits",
-            next.timestamp,
-            timeline = left.timeline
+             part, {consequence}",
+            next.timestamp
         )
     })
 }

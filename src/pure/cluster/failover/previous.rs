@@ -5,6 +5,7 @@ use crate::cluster::cutover::SwitchKind;
 use crate::cluster::state::lease_end::{LeaseEnd, Observations};
 use crate::cluster::state::{ClusterState, Decision, MemberVerdict};
 use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// The previous primary and the circumstances of its replacement.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -89,6 +90,16 @@ impl Decision {
         let rules = self.candidates().map(|verdict| format!("{} {}", verdict.member, verdict.rule));
         format!("no primary: {cause}{}: {}", self.reason, rules.collect::<Vec<_>>().join("; "))
     }
+}
+
+/// Returns the point at which the winner of the grant at `index` started its timeline.
+pub(crate) fn switch_point(cluster: &ClusterState, index: usize) -> Option<Switch> {
+    let decision = &cluster.decisions[index];
+    let reserved = |it: &Decision| it.previous().map(|it| it.reserved).filter(|id| *id > 0);
+    let next = cluster.decisions[index + 1..].iter().find_map(reserved).unwrap_or(u32::MAX);
+    let recorded = reserved(decision).and_then(|own| cluster.timelines.first_between(own, next));
+    let timed = cluster.leader_changes.iter().find(|change| change.epoch == decision.epoch);
+    recorded.or_else(|| timed?.left)
 }
 
 /// Returns true if an operator ended the lease before `decision`, by a handover or a clean stop.

@@ -109,7 +109,12 @@ impl ClusterState {
             followed,
             timeline: self.timeline.max(followed) + 1,
             takes_over_from: self.known_peers().iter().filter(is_source).map(|it| it.id).collect(),
+            is_forced,
         };
+        // A rehearsal must be recognized also if its source is not a known site.
+        if is_forced && self.safe_defaults.is_some() {
+            self.peers.get_or_insert_default();
+        }
         if let Some(peers) = &mut self.peers {
             peers.promotion = Some(promotion);
         }

@@ -53,6 +53,9 @@ pub struct Promotion {
     pub timeline: u32,
     /// The sources that must stop accepting writes. Empty for a rehearsal or a clone.
     pub takes_over_from: BTreeSet<SiteId>,
+    /// Whether the operator has ignored the source's writes, as in a rehearsal.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forced: bool,
 }
 
 /// Identifies a [`Promotion`] with which another site has taken over from this cluster.

@@ -1,6 +1,9 @@
 //! Checks P4: a data directory is removed only if the leader has all of its data or the operator
 //! requested the removal.
+pub(crate) mod diverged_wal;
+
 use crate::engine::world::World;
+use surus_pure::node::wipe_check::ON_DIVERGED_TIMELINES;
 use surus_pure::operation::{REINITIALIZE, WipePermission};
 
 /// Checks a data directory that is about to be emptied. Another copy must have all of its data, or
@@ -9,8 +12,8 @@ pub fn removal(world: &World, at: usize, permission: &WipePermission) -> Option<
     let name = &world.hosts[at].name;
     let ours = world.hosts[at].postgres.cluster()?;
     if let WipePermission::Operator { what } = permission {
-        // The simulated configuration has no key that permits removal.
-        let is_requested = what == REINITIALIZE && world.checks.reinitialized.contains(&at);
+        let is_requested = what == REINITIALIZE && world.checks.reinitialized.contains(&at)
+            || what == ON_DIVERGED_TIMELINES && world.ctx.environment.removes_diverged_data;
         return (!is_requested).then(|| {
             format!("{name} removes its data because of `{what}`, which was not requested")
         });

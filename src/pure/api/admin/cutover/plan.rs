@@ -41,7 +41,8 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
         check_switch(snapshot, record, step, &mut plan);
     }
     if let Step::Start { job: Job::Restore(restore), .. } = step {
-        plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore));
+        let reports = Vec::from_iter(survey.facts.values().copied());
+        plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore, &reports));
     }
     if let Step::Start { job: Job::Upgrade(upgrade), .. } = step {
         plan.warnings =

@@ -4,6 +4,7 @@ use serde_json::json;
 use super::*;
 use crate::cluster::cutover::Upgrade;
 use crate::cluster::cutover::tests::{restore_steps, take, three};
+use crate::cluster::diverged_wal::saved::SavedWal;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::state::events::Event;
 
@@ -66,7 +67,7 @@ impl Past {
     }
 
     fn warnings(&self, target: Target, timeline: u32) -> String {
-        warnings(&self.0, &Restore { target, timeline, ..Restore::default() }).join("; ")
+        warnings(&self.0, &Restore { target, timeline, ..Restore::default() }, &[]).join("; ")
     }
 }
 
@@ -127,7 +128,7 @@ fn restore_point_is_sought_in_present_history_with_warning() {
     assert_eq!(past.choice(TargetKind::Name, "a"), Ok(5));
     assert!(past.warnings(point.clone(), 5).contains("needs --timeline 2 "));
     let drill = Restore { target: point, timeline: 5, creates_target: true, ..Restore::default() };
-    assert_eq!(warnings(&past.0, &drill), [""; 0]);
+    assert_eq!(warnings(&past.0, &drill, &[]), [""; 0]);
 }
 
 #[test]
@@ -163,9 +164,18 @@ fn commits_lost_in_next_failover_are_named() {
     let mut past = Past::new().promote(10, 2, &[(1, 0x100)]);
     let left = Switch { timeline: 1, at: Lsn(0x100) };
     past.0.losses.push(Loss { at: time(10), left, bytes: 9, found: None });
+    let system_identifier = past.0.system_identifier().expect("the cluster exists").into();
+    let save = SavedWal { system_identifier, timeline: 1, fork: Some(left), ..SavedWal::default() };
+    let saver = Facts { saved_wal: Some(vec![save].into()), ..Facts::default() };
     let warned = |past: &Past, second, timeline| {
-        past.warnings(target(TargetKind::Time, &time(second)), timeline).contains("--timeline 1 ")
+        let target = target(TargetKind::Time, &time(second));
+        let restore = Restore { target, timeline, ..Restore::default() };
+        warnings(&past.0, &restore, &[&saver]).concat().contains("--timeline 1 ")
     };
+    for timeline in [1, 2] {
+        let unsaved = past.warnings(target(TargetKind::Time, &time(5)), timeline);
+        assert!(unsaved.contains("has saved") && !unsaved.contains("--timeline"), "{unsaved}");
+    }
     assert!(warned(&past, 5, 2) && !warned(&past, 15, 2) && !warned(&past, 5, 1));
     past.0.losses[0].found = Some(Found { member: "n1".into(), commits: 0 });
     assert!(!warned(&past, 5, 2));
