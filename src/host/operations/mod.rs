@@ -116,10 +116,7 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
         Op::StartPostgres { start_as } if is_bootstrap_start(node, &start_as) => {
             Box::pin(with_retry(node, Nothing, move || start(node, start_as.clone())))
         }
-        Op::StartPostgres { start_as } => Box::pin(async move {
-            diverged_wal::protect(node).await;
-            start(node, start_as).await
-        }),
+        Op::StartPostgres { start_as } => Box::pin(protect_and_start(node, start_as)),
         Op::StopPostgres { mode } => Box::pin(start_stop::stop(node, mode)),
         Op::Checkpoint => Box::pin(start_stop::checkpoint(node)),
         Op::WriteBuffers => Box::pin(start_stop::write_buffers(node)),
@@ -162,6 +159,11 @@ fn begin<'a>(node: &'a Rc<NodeContext>, mode: &'a Mode, operation: Op) -> Runnin
         Op::Fail { problem } => Box::pin(async { Err(problem) }),
         Op::Run(_) => Box::pin(async { Err("a flow can be run only by its actor".into()) }),
     }
+}
+
+async fn protect_and_start(node: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
+    diverged_wal::protect(node).await;
+    start(node, start_as).await
 }
 
 /// Returns true for a start during cluster bootstrap. The guard may stop that server while the

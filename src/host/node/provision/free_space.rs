@@ -15,7 +15,6 @@ use surus_pure::doctor::preflight::{Action, Obstacle, Report};
 use surus_pure::operation::{Source, WipePermission};
 use surus_pure::postgres::wal::timeline_history::Lineage;
 use surus_pure::problem::{Problem, problem};
-use surus_pure::quoting::ctl;
 use surus_pure::quoting::{CommandLine, ctl};
 
 /// Runs the preflight check for a copy of `source` by the current method of the running build. Data
