@@ -10,6 +10,17 @@ pub fn crashed(message: &str) -> Finding {
     warning("crashed", message, remedy)
 }
 
+/// Returns the finding for a primary whose `full_page_writes` is off while pg_rewind is in use.
+pub fn rewind_refused() -> Finding {
+    let text = "a former primary cannot be rewound, because pg_rewind refuses a source with \
+                full_page_writes off";
+    let remedy = format!(
+        "run `{}`, or turn postgresql.use_pg_rewind off",
+        ctl("edit-config").option("-p", "full_page_writes=on")
+    );
+    warning("rewind_refused", text, remedy)
+}
+
 /// Returns the finding for the `databases` in which PostgreSQL has counted checksum failures.
 pub fn damaged_pages(config: &Config, databases: &str) -> Finding {
     let text = format!(

@@ -36,6 +36,10 @@ const ROWS: &[Row] = &[
         Lab::use_all_connections,
         &[("too_many_clients", Change("close those", |lab| lab.clients.clear()))],
     ),
+    (
+        |lab| lab.ctl(&["edit-config", "--force", "-p", "full_page_writes=off"]),
+        &[("rewind_refused", Run("edit-config"))],
+    ),
     (Lab::age_database, &[("wraparound", Change("run VACUUM", |lab| lab.execute("VACUUM")))]),
     (
         |lab| lab.firewall(Network::block_port),

@@ -1,5 +1,5 @@
 //! Queries for `doctor` the faults that PostgreSQL knows but does not announce: roles that cannot
-//! log in again, and damaged pages.
+//! log in again, damaged pages, and a setting that prevents a rewind.
 use crate::node::NodeContext;
 use crate::postgres::Server;
 use crate::postgres::client::bytes;
@@ -9,7 +9,7 @@ use surus_pure::config::PgUser;
 use surus_pure::config::reload_diff::credentials::Account;
 use surus_pure::doctor::Finding;
 use surus_pure::doctor::authentication::{Role, unusable_role};
-use surus_pure::doctor::failures::damaged_pages;
+use surus_pure::doctor::failures::{damaged_pages, rewind_refused};
 use surus_pure::doctor::next_start::unchecked;
 use surus_pure::problem::Problem;
 
@@ -36,6 +36,10 @@ async fn query(context: &NodeContext, server: &Server) -> Result<Vec<Finding>, P
     let mut found = of_roles(context, &session).await?;
     let damaged = bytes::value(&session, DAMAGED_DATABASES).await?;
     found.extend(damaged.map(|names| damaged_pages(&context.config(), &names)));
+    if context.view().lease.held && context.settings().use_pg_rewind == Some(true) {
+        let setting = session.value("SHOW full_page_writes").await?;
+        found.extend((setting.as_deref() == Some("off")).then(rewind_refused));
+    }
     Ok(found)
 }
 
