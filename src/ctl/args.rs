@@ -38,7 +38,7 @@ pub use switch::{Failover, Switchover};
 pub use token::{JoinRole, NewToken, Token, TokenTask};
 pub use upgrade::{Upgrade, UpgradePostgresql, UpgradeTask};
 pub use wait::Wait;
-pub use why::Why;
+pub use why::{ReportFormat, Why};
 
 /// The help heading of the options that every subcommand accepts.
 const GLOBAL: &str = "Global options";

@@ -28,14 +28,22 @@ pub(crate) fn for_listing(client: &Client, cluster: Cluster) -> Cluster {
     }
 }
 
-/// Adds the output to the problem of a restore or major upgrade.
+/// Adds the output to the problem of a restore or major upgrade, and the findings of a restore.
 pub(crate) fn for_cutover(client: &Client, progress: &Progress) -> Progress {
     let known = progress.problem.as_deref().filter(|text| reports_failure(text));
     let complete = known.and_then(|known| {
         let problem = complete_cluster(client)?.surus.cutover?.problem;
         problem.filter(|problem| problem.starts_with(known))
     });
-    Progress { problem: complete.or_else(|| progress.problem.clone()), ..progress.clone() }
+    let hidden = || {
+        let complete = progress.has_findings.then(|| complete_cluster(client)?.surus.cutover)?;
+        complete.filter(|it| it.id == progress.id)?.findings
+    };
+    Progress {
+        problem: complete.or_else(|| progress.problem.clone()),
+        findings: progress.findings.clone().or_else(hidden),
+        ..progress.clone()
+    }
 }
 
 /// Adds the output to the body of `/replica-build` from this member.

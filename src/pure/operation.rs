@@ -57,7 +57,8 @@ pub enum Operation {
     /// everything needed to start it.
     VerifyRestored { method: String },
     /// Waits until a restored cluster has left recovery, and reports its progress meanwhile.
-    /// Reports `Rejected` if the data made recovery fail, and `LimitsTooLow` if it needs a restart.
+    /// Reports `Rejected` if the data made recovery fail, and `LimitsTooLow` or `TargetMoved` if it
+    /// needs a restart.
     AwaitRecovery,
     /// Compares the end of recovery with the configured recovery target, or with the end of the
     /// archive if there is none. Reports `Rejected` if they differ, and fails if that is unknown.

@@ -1,14 +1,35 @@
 //! Arguments of `restore`.
 use clap::{ArgGroup, Args};
 
+use super::why::ReportFormat;
+
 /// The options that describe a new restore.
 const NEW: [&str; 9] =
     ["target", "verify", "exclusive", "timeline", "on", "method", "backup", "overwrite", "drain"];
+/// The options that describe or control an operation. `--on` names the member that lists.
+const NOT_FOR_LISTS: [&str; 12] = [
+    "target",
+    "verify",
+    "exclusive",
+    "timeline",
+    "method",
+    "backup",
+    "overwrite",
+    "drain",
+    "switch",
+    "cancel",
+    "undo",
+    "finish",
+];
 
 #[derive(Args, Debug)]
-#[command(group = ArgGroup::new("target").args(["to_time", "to_lsn", "to_xid", "to_name"]))]
+#[command(group = ArgGroup::new("target").args([
+    "to_time", "to_lsn", "to_xid", "to_name", "before_drop",
+]))]
+#[command(group = ArgGroup::new("search").args(["list_drops", "before_drop"]))]
 #[command(group = ArgGroup::new("request").required(true).multiple(true).args([
     "to_time", "to_lsn", "to_xid", "to_name", "verify", "switch", "cancel", "undo", "finish",
+    "list_drops", "before_drop",
 ]))]
 pub struct Restore {
     /// Cluster name; default: the scope in the configuration file
@@ -25,6 +46,21 @@ pub struct Restore {
     /// Recover to this restore point
     #[arg(long, value_name = "NAME")]
     pub to_name: Option<String>,
+    /// Recover to just before the first commit since --since that dropped or truncated this table
+    #[arg(long, value_name = "TABLE", requires = "since", conflicts_with_all = ["verify", "timeline"])]
+    pub before_drop: Option<String>,
+    /// List the commits that dropped or truncated tables, and change nothing
+    #[arg(long, conflicts_with_all = NOT_FOR_LISTS)]
+    pub list_drops: bool,
+    /// Search from this time, or from this long ago, such as 2h; default for a list: 24h
+    #[arg(long, value_name = "TIME", requires = "search")]
+    pub since: Option<String>,
+    /// Search up to this time, or up to this long ago; default: the present
+    #[arg(long, value_name = "TIME", requires = "search")]
+    pub until: Option<String>,
+    /// Search only this database
+    #[arg(long, value_name = "NAME", requires = "search")]
+    pub database: Option<String>,
     /// Stop just before the target
     #[arg(long)]
     pub exclusive: bool,
@@ -61,6 +97,9 @@ pub struct Restore {
     /// Discard the data that was kept for --undo
     #[arg(long, conflicts_with_all = NEW, conflicts_with = "switch")]
     pub finish: bool,
+    /// Output format; with json, the plan and the progress go to standard error
+    #[arg(short, long, value_enum, default_value_t)]
+    pub format: ReportFormat,
     #[command(flatten)]
     pub consent: Consent,
 }

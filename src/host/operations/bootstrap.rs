@@ -13,7 +13,7 @@ use crate::node::NodeContext;
 use crate::node::config_files::{self, recovery_files, restored};
 use crate::node::diagnostics::adoption;
 use crate::node::state::copy_id;
-use crate::operations::recovery_target::{launch, options};
+use crate::operations::recovery_target::{candidates, launch, options};
 use crate::operations::{data_directory, guard, inspect};
 use crate::postgres::conf::files::{ConfFiles, Signal};
 use crate::postgres::datadir::bootstrap_marker::{BootstrapMarker, Phase, RestoreRecord};
@@ -296,6 +296,9 @@ async fn prepare_recovery(
     files.arguments.push("--lc_messages=C".into());
     if let Mode::Restore { job, reserved_timeline } = mode {
         isolation::isolate(server, &mut files).await?;
+        if let Some((wanted, record)) = job.before_drop().zip(record.as_ref()) {
+            candidates::aim(wanted, record.stop, &mut files);
+        }
         server.wal().reserve_timeline(job.timeline, *reserved_timeline)?;
     }
     if phase >= Phase::Recovering && !server.data().is_unreplayed_backup()? {

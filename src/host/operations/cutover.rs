@@ -1,6 +1,7 @@
 //! Runs the work of the `cutover` flow. The steps of a restore and of a major upgrade are in the
 //! submodules.
 pub(crate) mod directories;
+mod dropped_table;
 mod reserve;
 pub(crate) mod restore;
 pub(super) mod saved_wal;
@@ -36,6 +37,7 @@ pub(super) async fn execute(
         (Work::WatchParked, _) => Box::pin(reserve::watch(node)),
         (Work::CheckRestore, Job::Restore(job)) => Box::pin(restore::check(node, job)),
         (Work::SetAside, Job::Restore(job)) => Box::pin(restore::set_aside(node, part, job)),
+        (Work::Examine, Job::Restore(job)) => Box::pin(restore::examine(node, job)),
         (Work::Announce, Job::Restore(job)) => Box::pin(restore::announce(node, part, job)),
         (Work::StartIsolated, Job::Restore(_)) => Box::pin(restore::start_isolated(node, mode)),
         (Work::MoveBack, Job::Restore(_)) => Box::pin(restore::move_back(node, part)),
@@ -44,7 +46,11 @@ pub(super) async fn execute(
         (Work::MoveBack, Job::Upgrade(_)) => Box::pin(upgrade::revert(node, part)),
         (Work::Convert | Work::Install, Job::Restore(_))
         | (
-            Work::CheckRestore | Work::SetAside | Work::Announce | Work::StartIsolated,
+            Work::CheckRestore
+            | Work::SetAside
+            | Work::Examine
+            | Work::Announce
+            | Work::StartIsolated,
             Job::Upgrade(_),
         ) => return Err(problem!("{work:?} is not a step of this operation")),
     };

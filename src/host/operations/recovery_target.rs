@@ -1,5 +1,6 @@
 //! Monitors the recovery of a restored cluster and checks its end against the recovery target.
 mod archive;
+pub(super) mod candidates;
 pub(super) mod launch;
 pub(super) mod options;
 
@@ -108,6 +109,9 @@ pub async fn await_recovery(context: &Rc<NodeContext>) -> Result<Report, Problem
                     if let Some(why) = newer_backup(&server).await? {
                         return Ok(Report::Rejected(why));
                     }
+                }
+                if progress.paused && candidates::move_on(context, &server, progress.lsn).await? {
+                    return Ok(Report::TargetMoved);
                 }
                 step.observe(Measure::of_work(hasher.hash_one((progress.lsn.0, &progress.doing))));
                 // The reason is remembered, because only the end of the log is read.

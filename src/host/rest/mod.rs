@@ -249,6 +249,7 @@ async fn dispatch_change(
         ("DELETE", "restart") => body.none(routes::admin::delete_restart(handle)).await,
         ("POST", "cutover") => routes::cutover::post(handle, body).await,
         ("POST", "check-upgrade") => routes::cutover::check_upgrade(handle, body).await,
+        ("POST", "list-drops") => routes::cutover::drops::list(handle, body).await,
         ("POST", "rollout") => routes::rollout::post(handle, body).await,
         ("DELETE", "rollout") => body.none(routes::rollout::delete(handle)).await,
         ("POST", "reinitialize") => routes::admin::reinitialize(handle, body).await,

@@ -33,6 +33,11 @@ pub fn body(snapshot: &Snapshot) -> Value {
     let silent = body["surus"]["silent_members"].take();
     body["surus"] = snapshot.redact_output(body["surus"].take());
     body["surus"]["silent_members"] = silent;
+    if snapshot.config.restapi.requires_authentication()
+        && let Some(cutover) = body.pointer_mut("/surus/cutover").and_then(Value::as_object_mut)
+    {
+        cutover.shift_remove("findings");
+    }
     body
 }
 

@@ -36,6 +36,8 @@ pub enum Step {
     Removal,
     /// The streaming of WAL that the next leader does not retain for the client of a slot.
     Catchup,
+    /// The search of the WAL for dropped tables.
+    WalSearch,
     /// A step that only a later version knows.
     #[serde(other)]
     Unknown,
@@ -57,6 +59,7 @@ impl Step {
             Step::Sync => "sync to disk",
             Step::Removal => "removal of the data",
             Step::Catchup => "catch-up of a slot's client",
+            Step::WalSearch => "search of the WAL",
             Step::Unknown => "unknown step",
         }
     }

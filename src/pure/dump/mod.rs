@@ -37,6 +37,13 @@ pub fn assemble(
     let snapshot = Snapshot { view, local, dynamic, config, now: view.now };
     let mut node = configuration(config);
     node["effective_dynamic"] = to_value(dynamic);
+    let mut cluster = to_value(&view.cluster);
+    // The findings of a restore name objects in the databases.
+    if let Some(restored) =
+        cluster.pointer_mut("/timelines/cutover/restored").and_then(Value::as_object_mut)
+    {
+        restored.shift_remove("findings");
+    }
     redacted(&json!({
         "schema": SCHEMA,
         "node": config.name,
@@ -53,7 +60,7 @@ pub fn assemble(
         "raft": to_value(&view.raft),
         "lease": to_value(&view.lease),
         "guard": to_value(&local.guard),
-        "cluster": to_value(&view.cluster),
+        "cluster": cluster,
         "facts": to_value(&view.facts),
         "machines": to_value(&local.machines),
         "postgresql": postgres,

@@ -113,6 +113,9 @@ impl Implementation<Names, Input<Bootstrap>> for Bootstrap {
             Guard::WasBlocked => !self.obstacle.is_empty(),
             Guard::IsRejected => is_rejected,
             Guard::IsRejectedAndMethodRemains => is_rejected && method_remains,
+            Guard::TargetHasMoved => {
+                matches!(input, Input::Done { report: Report::TargetMoved, .. })
+            }
             Guard::LimitsAreTooLow => {
                 matches!(input, Input::Done { report: Report::LimitsTooLow, .. })
             }

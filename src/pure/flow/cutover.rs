@@ -187,6 +187,7 @@ impl Implementation<Names, Input<Cutover>> for Cutover {
             (Guard::IsHandingOver, _) => is(Part::HandOver),
             (Guard::IsConverting, _) => is(Part::Convert),
             (Guard::CanRefresh, _) => is(Part::Refresh) && self.upstream().is_some(),
+            (Guard::HasPurpose, _) => self.assignment().is_some_and(|it| it.job.has_purpose()),
             (Guard::HasPoolers, _) => {
                 is(Part::Convert) && self.assignment().is_some_and(|it| it.drain.is_some())
             }
@@ -277,6 +278,7 @@ impl Flow for Cutover {
             }),
             Activity::CheckRestore => self.step(CutoverWork::CheckRestore),
             Activity::SetAside => self.step(CutoverWork::SetAside),
+            Activity::Examine => self.step(CutoverWork::Examine),
             Activity::Announce => self.step(CutoverWork::Announce),
             Activity::StartIsolated => self.step(CutoverWork::StartIsolated),
             Activity::Release => self.step(CutoverWork::Release),

@@ -15,6 +15,9 @@ pub enum CutoverWork {
     /// Moves the replica's data aside, or gives it up if the request says so. A backup that has
     /// already been restored in its place stays. PostgreSQL must be stopped.
     SetAside,
+    /// Queries the running isolated server for the result of the restore's purpose. Fails if the
+    /// data lacks what the operator has asked for.
+    Examine,
     /// Proposes `Restored` for the running isolated server.
     Announce,
     /// Starts the restored data as a primary that no client of the cluster can reach, and waits

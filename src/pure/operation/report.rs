@@ -66,6 +66,8 @@ pub enum Report {
     /// Recovery can continue only after a restart, because the WAL raised a limit such as
     /// `max_connections`.
     LimitsTooLow,
+    /// Recovery has paused at its target, and continues only after a restart with the next one.
+    TargetMoved,
     /// A requested restart of the primary has failed after its start timeout of `waited_ms`.
     StartOverdue {
         waited_ms: Millis,

@@ -4,6 +4,7 @@ pub mod connection_security;
 pub mod conninfo;
 pub mod default_tls;
 pub mod delta;
+pub mod drops;
 pub mod format;
 pub mod guc;
 pub mod hba;

@@ -204,6 +204,7 @@ pub fn report(b: &mut Bytes) -> Report {
         Applied,
         Rejected(problem(b)),
         LimitsTooLow,
+        TargetMoved,
         StartOverdue { waited_ms: b.number(), problem: problem(b) },
     )
 }

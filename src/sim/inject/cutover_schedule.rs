@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use surus_pure::cluster::Millis;
+use surus_pure::cluster::cutover::purpose::{BeforeDrop, Purpose};
 use surus_pure::cluster::cutover::{Cutover, Restore, Stage, Step};
 
 use super::cutover::{request, restore, upgrade};
@@ -83,7 +84,8 @@ impl Operator {
 
     fn react(&self, request: Request, record: Option<&Cutover>) -> Reaction {
         use Request::{Cancel, CancelSwitch, Drill, Finish, Overwrite, Restore, Switch, Undo};
-        let is_start = matches!(request, Restore | Overwrite | Drill | Request::Upgrade);
+        let is_start =
+            matches!(request, Restore | Overwrite | Drill | Request::BeforeDrop | Request::Upgrade);
         if is_start && record.map(|it| it.id) != self.started {
             return Reaction::Proceed;
         }
@@ -133,7 +135,11 @@ fn start(world: &mut World, request: Request) {
         Request::Overwrite if world.leader().is_none() => {}
         Request::Upgrade => upgrade(world, replica),
         _ => {
-            let options = Restore { overwrite, is_drill, drain_ms: 500, ..Restore::default() };
+            let wanted =
+                BeforeDrop { candidates: vec![Default::default(); 3], ..Default::default() };
+            let purpose = (request == Request::BeforeDrop).then_some(Purpose::BeforeDrop(wanted));
+            let options =
+                Restore { overwrite, is_drill, purpose, drain_ms: 500, ..Restore::default() };
             restore(world, replica, 5, options);
         }
     }

@@ -1,4 +1,5 @@
 //! Models the files and servers of a restore or major upgrade.
+use surus_pure::cluster::cutover::purpose::Stop;
 use surus_pure::node::cutover_files::{Contents, Found, Move};
 
 use crate::postgres::Postgres;
@@ -18,6 +19,8 @@ pub(crate) struct CutoverFiles {
     pub(crate) moving: Option<Move>,
     /// The ID of the restore whose method has written the contents of the data directory.
     pub(crate) restored_by: Option<u64>,
+    /// Where the recovery of that restore stops next, if it looks for a dropped table.
+    pub(crate) stop: Stop,
     /// The boot of the host in which the isolated server was started, until it is stopped.
     pub(crate) isolated_in: Option<u64>,
 }

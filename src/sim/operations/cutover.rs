@@ -1,6 +1,7 @@
 //! Simulates the work of the `cutover` flow, and the `bootstrap` flow within a restore.
 mod files;
 
+use surus_pure::cluster::cutover::purpose::Stop;
 use surus_pure::cluster::cutover::reserve::{Unused, is_parkable};
 use surus_pure::cluster::cutover::{Change, Job, Restore, Restored, Step};
 use surus_pure::cluster::state::command::Command;
@@ -24,6 +25,9 @@ use crate::postgres::archiver;
 use crate::postgres::data_directory::{Cluster, Data};
 use crate::postgres::wal::{RECORD_BYTES, length_at};
 use files::arrange;
+
+/// The index of the commit that has dropped the wanted table.
+const MATCHING_CANDIDATE: usize = 1;
 
 fn runs_isolated(host: &Host) -> bool {
     host.cutover.isolated_in == Some(host.boot)
@@ -92,6 +96,7 @@ fn bootstrap(
                     world.checks.violate("P4", what);
                 }
                 (host.postgres.data, host.cutover.restored_by) = (Data::Incomplete, Some(part.id));
+                host.cutover.stop = Stop::default();
                 Again(world.ctx.rng.between(300, 1500))
             }
             None => {
@@ -109,6 +114,13 @@ fn bootstrap(
             if !runs_isolated(host) =>
         {
             Progress::failed("PostgreSQL is not running")
+        }
+        Operation::AwaitRecovery
+            if job.before_drop().is_some_and(|it| it.pauses_at(host.cutover.stop)) =>
+        {
+            let stop = host.cutover.stop;
+            host.cutover.stop = stop.after_pause(stop.candidate == MATCHING_CANDIDATE);
+            Done(Report::TargetMoved)
         }
         Operation::AwaitRecovery => {
             for cluster in host.postgres.cluster_mut().into_iter().filter(|it| it.recovers) {
@@ -192,9 +204,11 @@ pub(super) fn perform(
         // No simulated operator starts a parked server.
         (CutoverWork::WatchParked, _) => return Again(60_000),
         (CutoverWork::StartIsolated, _) => return start_isolated(host),
-        (CutoverWork::Announce, _) if !runs_isolated(host) => {
+        (CutoverWork::Examine | CutoverWork::Announce, _) if !runs_isolated(host) => {
             return Progress::failed("the isolated server is not running");
         }
+        (CutoverWork::Examine, _) if fails => return Progress::failed("no such table was dropped"),
+        (CutoverWork::Examine, _) => return Done(Report::Done),
         (CutoverWork::Announce, _) => host.postgres.cluster().map(|cluster| {
             Step::Restored(Restored { timeline: cluster.wal.timeline(), ..Restored::default() })
         }),

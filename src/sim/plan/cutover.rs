@@ -14,6 +14,8 @@ pub enum Request {
     Restore,
     /// A restore with `--overwrite`. Its method reuses the files if the plan `has_tool`.
     Overwrite,
+    /// A restore to before a drop, in which the second of three candidates matches.
+    BeforeDrop,
     Drill,
     Upgrade,
     Switch,
@@ -54,7 +56,7 @@ pub(super) fn generate(plan: &Plan, kinds: &[String]) -> Vec<Scheduled> {
     let fault = plan.faults.get(rng.below(plan.faults.len().max(1)));
     let mut at_ms = fault.map_or(0, |(at, _)| at.saturating_sub(rng.between(0, 6_000)));
     for _ in 0..rng.between(1, 2) {
-        let starts = [Request::Restore, Request::Restore, Request::Overwrite, Request::Drill];
+        let starts = [Request::Restore, Request::BeforeDrop, Request::Overwrite, Request::Drill];
         let (start, ending) = match wanted[rng.below(wanted.len())] == CUTOVER_KINDS[0] {
             true => (starts[rng.below(starts.len())], RESTORE_ENDINGS[rng.below(5)]),
             false => (Request::Upgrade, UPGRADE_ENDINGS[rng.below(3)]),

@@ -115,9 +115,12 @@ fn rejected_data_is_not_used(run: &Run) {
     }
 }
 
-/// If the WAL raises a limit such as `max_connections`, recovery continues after a clean restart.
+/// If the WAL raises a limit such as `max_connections`, or the target moves, recovery continues
+/// after a clean restart.
 fn recovery_restarts_with_higher_limits(run: &Run) {
-    for step in run.each(|it| it.report() == Some(&Report::LimitsTooLow)) {
+    for step in
+        run.each(|it| matches!(it.report(), Some(Report::LimitsTooLow | Report::TargetMoved)))
+    {
         assert!(begins!(step, StopPostgres { mode: StopMode::Fast }));
         let next = step.future().skip(1).find(|it| it.is_answer()).expect("the stop finishes");
         assert_eq!(begins!(next, StartPostgres { start_as: Restored { .. } }), next.is_success());
@@ -223,6 +226,7 @@ pub fn report(operation: &Operation, random: &mut Random) -> Report {
     match operation {
         _ if can_reject && random.fault(10) => Report::Rejected("wrong data".into()),
         _ if recovers && random.fault(15) => Report::LimitsTooLow,
+        AwaitRecovery if random.fault(15) => Report::TargetMoved,
         CheckTarget => Report::Recovered(Default::default()),
         CreateCluster { .. } | RunPostBootstrap => Report::Ran(Ran::default()),
         _ => Report::Done,

@@ -1,23 +1,34 @@
 //! `restore` and `upgrade postgresql`. The members carry out the operation, and these commands only
 //! request and watch it.
+mod drops;
+mod findings;
+mod output;
 mod watch;
 
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use surus_pure::api::admin::schedule::resolve;
 use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::api::bodies::cutover::Plan;
+use surus_pure::api::format::units;
 
 use crate::ctl::args::{Consent, Restore, UpgradePostgresql};
 use crate::ctl::client::{ACTION_WAIT, Client, Endpoint, Response, concurrently, decode, parse};
 use crate::ctl::render::table::line;
 use crate::ctl::{Outcome, prompt, select, steps};
+use output::Output;
 
 pub fn restore(client: &Client, task: &Restore) -> Outcome {
-    let time = task.to_time.as_deref().map(time).transpose()?;
-    let has_target =
-        [&time, &task.to_lsn, &task.to_xid, &task.to_name].iter().any(|it| it.is_some());
+    let since = task.since.as_deref().map(|text| time_or_age("--since", text)).transpose()?;
+    let until = task.until.as_deref().map(|text| time_or_age("--until", text)).transpose()?;
+    if task.list_drops {
+        let body = json!({"since": since, "until": until, "database": task.database});
+        return drops::list(client, task, &body);
+    }
+    let time = task.to_time.as_deref().map(|text| time("--to-time", text)).transpose()?;
+    let targets = [&time, &task.to_lsn, &task.to_xid, &task.to_name, &task.before_drop];
+    let has_target = targets.iter().any(|it| it.is_some());
     let flags = [(task.verify, "verify"), (has_target, "restore")];
     let action = action(&flags, [task.cancel, task.undo, task.finish]).unwrap_or("switch");
     let body = json!({
@@ -25,6 +36,10 @@ pub fn restore(client: &Client, task: &Restore) -> Outcome {
         "to_lsn": task.to_lsn,
         "to_xid": task.to_xid,
         "to_name": task.to_name,
+        "before_drop": task.before_drop,
+        "since": since,
+        "until": until,
+        "database": task.database,
         "exclusive": task.exclusive,
         "timeline": task.timeline,
         "member": task.on,
@@ -35,7 +50,7 @@ pub fn restore(client: &Client, task: &Restore) -> Outcome {
         "switch": task.switch && has_target,
         "operation": (!has_target && !task.verify).then_some("restore"),
     });
-    run(client, task.cluster.as_deref(), (action, body), &task.consent)
+    run(client, task.cluster.as_deref(), (action, body), (&task.consent, Output(task.format)))
 }
 
 pub fn upgrade(client: &Client, task: &UpgradePostgresql) -> Outcome {
@@ -43,7 +58,7 @@ pub fn upgrade(client: &Client, task: &UpgradePostgresql) -> Outcome {
     let operation = task.to.is_none().then_some("upgrade");
     let body =
         json!({"to": task.to, "jobs": task.jobs, "timeout": task.timeout, "operation": operation});
-    run(client, task.cluster.as_deref(), (action, body), &task.consent)
+    run(client, task.cluster.as_deref(), (action, body), (&task.consent, Output::default()))
 }
 
 fn action(own: &[(bool, &'static str)], [cancel, undo, finish]: [bool; 3]) -> Option<&'static str> {
@@ -53,12 +68,21 @@ fn action(own: &[(bool, &'static str)], [cancel, undo, finish]: [bool; 3]) -> Op
 
 /// Returns the time in ISO 8601. A zone is required, because the hosts and the operator may each
 /// assume another one.
-fn time(text: &str) -> Outcome<String> {
+fn time(option: &str, text: &str) -> Outcome<String> {
     let resolved =
         resolve(text, Timestamp::now(), &TimeZone::system(), |name| TimeZone::get(name).ok());
-    match resolved.map_err(|why| format!("could not read --to-time {text:?}{why}"))? {
+    match resolved.map_err(|why| format!("could not read {option} {text:?}{why}"))? {
         time if time.has_zone => Ok(time.text()),
-        _ => Err(format!("--to-time {text:?} has no time zone; add one, such as +00").into()),
+        _ => Err(format!("{option} {text:?} has no time zone; add one, such as +00").into()),
+    }
+}
+
+/// Like [`time`], but also accepts a duration with a unit, which counts back from now.
+fn time_or_age(option: &str, text: &str) -> Outcome<String> {
+    let ms = units::milliseconds(text).filter(|ms| *ms >= 0 && text.ends_with(char::is_alphabetic));
+    match ms.and_then(|ms| Timestamp::now().checked_sub(SignedDuration::from_millis(ms)).ok()) {
+        Some(time) => Ok(time.strftime("%FT%TZ").to_string()),
+        None => time(option, text),
     }
 }
 
@@ -66,7 +90,7 @@ fn run(
     client: &Client,
     named: Option<&str>,
     (action, mut body): (&str, Value),
-    consent: &Consent,
+    (consent, output): (&Consent, Output),
 ) -> Outcome {
     let (_, cluster) = select::cluster(client, named)?;
     (body["action"], body["allow_waiting_commits"]) =
@@ -85,30 +109,30 @@ fn run(
     let mut plan = first_plan(client, &cluster, action, &dry_run)?;
     let switches = cluster.surus.cutover.as_ref().map_or(0, |it| it.switches);
     if plan.resumes {
-        line("The operation is already in progress");
-        return if consent.dry_run {
-            Ok(())
-        } else {
-            watch::until_done(client, action, (0, switches))
-        };
+        output.line("The operation is already in progress");
+        if !consent.dry_run {
+            return watch::until_done(client, action, (0, switches), output);
+        }
+        output.document(&json!(plan));
+        return Ok(());
     }
     // Only the member that restores the backup knows whether it has the method.
     let member =
         cluster.surus.members.get(&plan.member).filter(|_| ["restore", "verify"].contains(&action));
     let member = member.map(|it| Endpoint::of_member(&plan.member, &it.api_url));
-    let post = |body: &Value| match &member {
-        Some(it) => steps::post(client, it, "/cutover", body),
-        None => client.change("POST", "/cutover", Some(body)),
-    };
+    let post = |body: &Value| post_to(client, member.clone(), body);
     if member.is_some() {
         plan = accepted(post(&dry_run)?)?;
     }
     if action == "upgrade" {
         check_upgrade(client, &cluster, &body["to"], &mut plan)?;
     }
-    print(&plan)?;
     if consent.dry_run {
-        line("Nothing was changed");
+        output.document(&json!(plan));
+    }
+    print(&plan, output)?;
+    if consent.dry_run {
+        output.line("Nothing was changed");
         return Ok(());
     }
     if !consent.force {
@@ -116,15 +140,23 @@ fn run(
     }
     let mut awaited = plan.awaited.clone();
     while !awaited.is_empty() {
-        watch::until_copied(client, &awaited)?;
+        watch::until_copied(client, &awaited, output)?;
         awaited = accepted(post(&dry_run)?)?.awaited;
     }
     let mut body = with("version", plan.version.into());
     if member.is_some() {
         body["member"] = plan.member.into();
     }
-    accepted(post(&body)?)?;
-    watch::until_done(client, action, (plan.version, switches))
+    let searcher = body.get("before_drop").and_then(|_| drops::searcher(&cluster));
+    accepted(post_to(client, searcher.or(member), &body)?)?;
+    watch::until_done(client, action, (plan.version, switches), output)
+}
+
+fn post_to(client: &Client, member: Option<Endpoint>, body: &Value) -> Outcome<Response> {
+    Ok(match member {
+        Some(member) => steps::post(client, member, "/cutover", body)?,
+        None => client.change("POST", "/cutover", Some(body))?,
+    })
 }
 
 /// Requests the plan. For a switch or an undo, the primary is preferred, because the plan names
@@ -173,7 +205,8 @@ fn check_upgrade(client: &Client, cluster: &Cluster, to: &Value, plan: &mut Plan
     Ok(())
 }
 
-fn print(plan: &Plan) -> Outcome {
+fn print(plan: &Plan, output: Output) -> Outcome {
+    let line = |text: &str| output.line(text);
     line("Plan:");
     plan.steps.iter().zip(1..).for_each(|(text, number)| line(&format!("  {number}. {text}")));
     plan.warnings.iter().for_each(|text| line(&format!("Warning: {text}")));

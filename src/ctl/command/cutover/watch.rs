@@ -1,13 +1,15 @@
 //! Prints the progress of a restore or major upgrade until the requested step is over.
 use std::time::{Duration, Instant};
 
+use serde_json::json;
 use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::api::bodies::cutover::Progress;
 
+use super::findings;
+use super::output::Output;
 use crate::ctl::Outcome;
 use crate::ctl::client::{Client, OutageTimer, listing};
 use crate::ctl::failure_output::for_cutover;
-use crate::ctl::render::table::line;
 use crate::ctl::steps::StepWatch;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +22,9 @@ pub(super) fn until_done(
     client: &Client,
     action: &str,
     (previous, switches): (u64, u32),
+    output: Output,
 ) -> Outcome {
+    let line = |text: &str| output.line(text);
     let (started, mut outage) = (Instant::now(), OutageTimer::default());
     let (mut printed, mut printed_at) = (String::new(), started);
     let mut steps = StepWatch::begin();
@@ -29,7 +33,9 @@ pub(super) fn until_done(
         // A member may not have applied the request yet.
         if let Some(progress) = cluster.surus.cutover.as_ref().filter(|it| it.version > previous) {
             let end = |progress: &Progress| outcome((action, switches), progress, &cluster);
-            if let Some(outcome) = end(progress).and_then(|_| end(&for_cutover(client, progress))) {
+            let complete = end(progress).map(|_| for_cutover(client, progress));
+            if let Some(outcome) = complete.as_ref().and_then(end) {
+                output.document(&json!(complete));
                 return outcome.map(|lines| lines.iter().for_each(|text| line(text)));
             }
             if printed.is_empty() {
@@ -50,7 +56,8 @@ pub(super) fn until_done(
 }
 
 /// Waits until `--finish` no longer waits for any of these members.
-pub(super) fn until_copied(client: &Client, awaited: &[String]) -> Outcome {
+pub(super) fn until_copied(client: &Client, awaited: &[String], output: Output) -> Outcome {
+    let line = |text: &str| output.line(text);
     let names = awaited.join(" or ");
     line(&format!(
         "Waiting until {names} has caught up; nothing changes if you interrupt this command"
@@ -148,5 +155,12 @@ fn recovery(progress: &Progress, title: String) -> Vec<String> {
     ];
     let rows =
         rows.into_iter().filter_map(|(name, text)| Some(format!("  {name} {}", text.as_ref()?)));
-    [title].into_iter().chain(rows).collect()
+    let found = match &progress.findings {
+        Some(found) => findings::lines(found),
+        None if progress.has_findings => {
+            vec!["Warning: could not read the findings; see GET /why/cluster".into()]
+        }
+        None => Vec::new(),
+    };
+    [title].into_iter().chain(rows).chain(found).collect()
 }

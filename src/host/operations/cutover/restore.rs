@@ -1,6 +1,7 @@
 //! The steps of a restore around the `bootstrap` flow, which restores and recovers the backup.
 use std::rc::Rc;
 
+use surus_pure::cluster::cutover::purpose::{Findings, Purpose};
 use surus_pure::cluster::cutover::{Restore, Restored, Step};
 use surus_pure::config::CommandOption;
 use surus_pure::config::section::restore;
@@ -13,7 +14,7 @@ use surus_pure::problem::{Problem, problem};
 use surus_pure::quoting::CommandLine;
 
 use super::directories::arrange;
-use super::{record, trial};
+use super::{dropped_table, record, trial};
 use crate::node::provision::preflight::{self, PlannedCopy};
 use crate::node::standby::foreign_history;
 use crate::node::state::context::NodeContext;
@@ -117,6 +118,22 @@ pub(super) async fn start_isolated(
     }
 }
 
+/// Keeps the result of the restore's purpose for [`announce`]. It is not journaled, because it
+/// has names from the databases.
+pub(super) async fn examine(context: &Rc<NodeContext>, job: &Restore) -> Result<Report, Problem> {
+    let findings = match &job.purpose {
+        Some(Purpose::BeforeDrop(wanted)) => {
+            Findings::Table(dropped_table::examine(context, wanted).await?)
+        }
+        None => return Ok(Report::Done),
+    };
+    let server = context.server()?;
+    let mut record =
+        server.data().restore_record()?.ok_or("the record of the restore is missing")?;
+    record.findings = Some(Box::new(findings));
+    server.write_restore_record(&record).await.map(|()| Report::Done)
+}
+
 /// Records the result. A drill follows the cluster's timeline, but a restore after the loss of the
 /// cluster follows the latest one, so a foreign timeline fails the drill.
 pub(super) async fn announce(
@@ -141,6 +158,7 @@ pub(super) async fn announce(
         reached: end.reached,
         last_commit: context.seen.borrow().last_restored_commit.clone(),
         psql: psql.option("-U", &at.user).option("-d", &at.database).to_string(),
+        findings: server.data().restore_record()?.and_then(|record| record.findings),
     };
     record(context, part, Step::Restored(restored)).await
 }

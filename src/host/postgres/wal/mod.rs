@@ -3,6 +3,7 @@ pub mod archive_history;
 pub mod archive_pending;
 pub(crate) mod archive_status;
 pub(crate) mod archiver;
+mod drops;
 pub(crate) mod end_of_wal;
 pub(crate) mod fetch_history;
 mod first_segment;

@@ -63,7 +63,9 @@ pub async fn change(request: &HttpRequest, payload: web::Payload, handle: &Handl
         let is_dry_run = segment == "members"
             && request.query_string() == "dry_run"
             && request.method() == actix_web::http::Method::DELETE;
-        if !is_dry_run && !matches!(segment, "failsafe" | "check-config" | "check-demotion") {
+        if !is_dry_run
+            && !matches!(segment, "failsafe" | "check-config" | "check-demotion" | "list-drops")
+        {
             record(&request, &handle, event(&request, &handle, at, &caller.name, &reply));
         }
         reply

@@ -1,4 +1,6 @@
 //! REST handlers for restores and major upgrades.
+pub(crate) mod drops;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -29,7 +31,11 @@ pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
         Err(reply) => return reply,
     };
     time_zone::resolve(&mut body, "to_time");
-    let request = cutover::parse(&body, Timestamp::now());
+    drops::resolve_period(&mut body);
+    let request = match cutover::parse(&body, Timestamp::now()) {
+        Ok(request) => drops::complete(handle, request).await,
+        Err(answer) => Err(answer),
+    };
     let (needs_inventory, is_undo) =
         request.as_ref().map_or((false, false), |it| (it.needs_inventory(), it.is_undo()));
     let accepted =

@@ -1,10 +1,12 @@
 //! Validates `POST /cutover`, and describes a restore or major upgrade for `GET /cluster`.
 pub(crate) mod advice;
 mod copies;
+pub mod drops;
 pub mod losses;
 mod plan;
 mod request;
 mod upgrade_plan;
+mod values;
 
 use copies::SecondCopy;
 use request::{Action, RestoreRequest};
@@ -136,7 +138,10 @@ fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, S
     let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
     let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
     let current = leader.map_or(recorded, |sql| sql.timeline);
-    let in_use = || timeline_choice::choose(cluster, current, &wanted.restore.target);
+    let in_use = || match wanted.restore.before_drop() {
+        Some(_) => Ok(current),
+        None => timeline_choice::choose(cluster, current, &wanted.restore.target),
+    };
     let timeline = wanted.timeline.map_or_else(in_use, Ok)?;
     // The archive may have a history from before this cluster was created from a backup.
     if timeline > current.max(recorded) {
@@ -228,6 +233,8 @@ pub(crate) fn status(snapshot: &Snapshot) -> Option<Progress> {
         reached: record.restored.as_ref().map(|it| it.reached.clone()),
         last_commit: record.restored.as_ref().and_then(|it| it.last_commit.clone()),
         psql: restored.map(|it| it.psql.clone()),
+        has_findings: restored.is_some_and(|it| it.findings.is_some()),
+        findings: restored.and_then(|it| it.findings.as_deref().cloned()),
     })
 }
 

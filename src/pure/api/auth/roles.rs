@@ -25,9 +25,8 @@ pub fn required_role(method: &str, segment: &str) -> Option<RestRole> {
         ("POST", "sigterm" | "failsafe" | "promote-cluster" | "rekey" | "upgrade") => {
             RestRole::Admin
         }
-        ("POST", "cutover" | "check-upgrade" | "forget-peer" | "record-sort-order") => {
-            RestRole::Admin
-        }
+        ("POST", "cutover" | "check-upgrade" | "list-drops") => RestRole::Admin,
+        ("POST", "forget-peer" | "record-sort-order") => RestRole::Admin,
         // An operator may patch only `pause`, which `may_patch` enforces.
         ("PATCH", "config") => RestRole::Operator,
         ("POST", "reload" | "failover" | "leader-is-down") => RestRole::Operator,

@@ -1,6 +1,8 @@
 //! The response to `POST /cutover`, and the description of its operation in `GET /cluster`.
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::cutover::purpose::Findings;
+
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Plan {
@@ -46,6 +48,12 @@ pub struct Progress {
     pub last_commit: Option<String>,
     /// The command that connects to the restored server while it is ready.
     pub psql: Option<String>,
+    /// True if there are `findings`, even if the client may not read them.
+    #[serde(skip_serializing_if = "super::is_default")]
+    pub has_findings: bool,
+    /// What the restore has found in the restored data, while that is ready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Findings>,
 }
 
 impl Progress {

@@ -5,6 +5,7 @@
 pub mod cluster;
 pub mod cutover;
 pub mod diagnosis;
+pub mod drops;
 pub mod status;
 pub mod unlogged;
 

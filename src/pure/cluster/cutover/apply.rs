@@ -255,7 +255,7 @@ impl ClusterState {
         if let Some(at) = listed_at {
             self.record_switch(PastSwitch {
                 at,
-                job: record.job.clone(),
+                job: record.job.for_history(),
                 switches: record.switches + 1,
                 member: member.clone(),
                 left: self.timelines.newest().unwrap_or(1).max(self.status.timeline),

@@ -6,6 +6,7 @@
 mod apply;
 mod change;
 mod history;
+pub mod purpose;
 mod record;
 pub mod reserve;
 mod rules;

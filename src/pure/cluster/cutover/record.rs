@@ -1,10 +1,14 @@
 //! Defines the replicated record of a restore or a major upgrade.
 use std::collections::BTreeSet;
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::purpose::{BeforeDrop, Findings, Purpose};
 use crate::cluster::Millis;
 use crate::cluster::state::CopyId;
+use crate::postgres::drops::classify::DropCommit;
+use crate::postgres::drops::time_text;
 
 /// The current or last cutover. The fields from `origin` on are passed to the next record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -75,6 +79,9 @@ pub struct Restore {
     pub creates_target: bool,
     /// How long the member fails its health checks before it stops.
     pub drain_ms: Millis,
+    /// What the operator has asked for, if Surus has derived `target` from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub purpose: Option<Purpose>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -155,6 +162,9 @@ pub struct Restored {
     pub last_commit: Option<String>,
     /// The shell command that connects to the isolated server.
     pub psql: String,
+    /// The result of the restore's purpose, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<Box<Findings>>,
 }
 
 /// The data directory on one side of a switch.
@@ -210,7 +220,53 @@ impl Cutover {
     }
 }
 
+impl Target {
+    pub(crate) fn of_time(time: Timestamp) -> Target {
+        Target { kind: TargetKind::Time, value: time_text(time) }
+    }
+}
+
+impl Restore {
+    pub fn before_drop(&self) -> Option<&BeforeDrop> {
+        match &self.purpose {
+            Some(Purpose::BeforeDrop(wanted)) => Some(wanted),
+            None => None,
+        }
+    }
+
+    /// Sets the result of the search. The method must restore a backup from before the first
+    /// candidate, which therefore becomes the target.
+    pub fn set_candidates(&mut self, candidates: Vec<DropCommit>) {
+        if let Some(Purpose::BeforeDrop(wanted)) = &mut self.purpose {
+            self.target = match candidates.first() {
+                Some(first) => Target { kind: TargetKind::Lsn, value: first.lsn.to_string() },
+                None => Target::of_time(wanted.period.since),
+            };
+            wanted.candidates = candidates;
+        }
+    }
+
+    /// Returns the restore without what Surus has found out since the request.
+    pub(crate) fn as_requested(&self) -> Restore {
+        let mut restore = self.clone();
+        restore.set_candidates(Vec::new());
+        restore
+    }
+}
+
 impl Job {
+    /// Returns the job as the history of switches keeps it.
+    pub(super) fn for_history(&self) -> Job {
+        match self {
+            Job::Restore(restore) => Job::Restore(restore.as_requested()),
+            Job::Upgrade(_) => self.clone(),
+        }
+    }
+
+    pub(crate) fn has_purpose(&self) -> bool {
+        matches!(self, Job::Restore(restore) if restore.purpose.is_some())
+    }
+
     /// Returns the suffix of the directory to which the member moves its previous data. It is
     /// unique, so that a repeated step recognizes the directory.
     pub fn previous_suffix(&self, id: u64) -> String {

@@ -23,6 +23,10 @@ impl Job {
         let restore = match self {
             Job::Upgrade(it) => return format!("PostgreSQL {} to {}", it.from, it.to),
             Job::Restore(it) if it.creates_target => return "recovery to the present".into(),
+            // The goal is public, so it names no table.
+            Job::Restore(it) if it.before_drop().is_some() => {
+                return "recovery to just before the drop or truncation of a table".into();
+            }
             Job::Restore(restore) => restore,
         };
         let value = &restore.target.value;

@@ -3,6 +3,7 @@
 //! supports it (CON-21, CON-22).
 use super::command::Command;
 use super::{ClusterState, Member, Sync};
+use crate::cluster::cutover::{Change, Step};
 use crate::cluster::membership::release::{self, OLDEST_PEER, Version};
 use crate::problem::{Problem, problem};
 
@@ -18,6 +19,8 @@ pub(crate) const SAFE_DEFAULTS: Version = [0, 11, 0];
 const SORT_ORDER: Version = [0, 11, 0];
 /// The first version that learns other sites.
 const PEERS: Version = [0, 11, 0];
+/// The first version that can read a restore with a purpose.
+const PURPOSES: Version = [0, 11, 0];
 
 impl Command {
     /// Returns the oldest supported version that can read this command. If the command sets a
@@ -32,6 +35,9 @@ impl Command {
                 SAFE_DEFAULTS
             }
             Command::Peers(_) => PEERS,
+            Command::Cutover(Change { step: Step::Start { job, .. }, .. }) if job.has_purpose() => {
+                PURPOSES
+            }
             Command::SetSortOrder { .. } => SORT_ORDER,
             Command::AddHistory { .. }
             | Command::ClearFailover { .. }
@@ -140,6 +146,8 @@ impl ClusterState {
             (self.cutover_history.is_some(), [0, 6, 0]),
             (self.lease_end.is_some(), [0, 7, 0]),
             (self.peers.is_some(), PEERS),
+            (self.cutover().is_some_and(|it| it.job.has_purpose()), PURPOSES),
+            (self.cutover_history().iter().any(|it| it.job.has_purpose()), PURPOSES),
             (self.sort_order.is_some(), SORT_ORDER),
             (self.safe_defaults.is_some(), SAFE_DEFAULTS),
             (self.sync.as_ref().is_some_and(Sync::records_local_commits), LOCAL_COMMITS),

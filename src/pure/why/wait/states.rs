@@ -17,10 +17,11 @@ pub(super) enum Exit {
 }
 
 /// Each row has the object of the wait, its exit, and its states as `FLOW.STATE`.
-pub(super) const WAITS: [(&str, Exit, &str); 39] = [
+pub(super) const WAITS: [(&str, Exit, &str); 40] = [
     ("the bootstrap method", Timer, "bootstrap.creating"),
     ("the operator's script", Timer, "bootstrap.running_script promote.preparing"),
     ("the recovery of the backup", Timer, "bootstrap.recovering"),
+    ("the queries on the restored data", Timer, "cutover.examining"),
     ("the operator to fix an error", Timer, "bootstrap.awaiting_repair"),
     ("the creation of the roles", Timer, "bootstrap.naming_superuser bootstrap.creating_roles"),
     (
@@ -48,7 +49,7 @@ pub(super) const WAITS: [(&str, Exit, &str); 39] = [
         Shutdown,
         "bootstrap.raising_limits bootstrap.settling bootstrap.suspending bootstrap.clearing \
          cluster_init.stopping cluster_init.quarantining cutover.stopping_primary demote.stopping \
-         rejoin.stopping restart.stopping switchover.stopping",
+         rejoin.stopping restart.stopping switchover.stopping bootstrap.moving_target",
     ),
     (
         "PostgreSQL's processes to exit",

@@ -3,6 +3,7 @@ use super::{
     Bytes, drain, identifier, lsn, method_name, methods, name, problem, rarely, request, small,
     source, timestamp,
 };
+use surus_pure::cluster::cutover::purpose::{BeforeDrop, Purpose};
 use surus_pure::cluster::cutover::{Job, Restore, Target, TargetKind, Upgrade};
 use surus_pure::cluster::rollout::{
     self, Change, Next, Options, Stage, Status, Step, Turn, Wait, Way,
@@ -61,6 +62,7 @@ fn restore(b: &mut Bytes) -> Restore {
         is_drill: b.flag(),
         creates_target: b.flag(),
         drain_ms: b.number(),
+        purpose: b.flag().then(|| Purpose::BeforeDrop(BeforeDrop::default())),
     }
 }
 

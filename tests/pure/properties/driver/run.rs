@@ -74,7 +74,9 @@ impl Entry {
     }
 
     pub fn is_success(&self) -> bool {
-        self.report().is_some_and(|it| !matches!(it, Report::Rejected(_) | Report::LimitsTooLow))
+        self.report().is_some_and(|it| {
+            !matches!(it, Report::Rejected(_) | Report::LimitsTooLow | Report::TargetMoved)
+        })
     }
 
     pub fn report(&self) -> Option<&Report> {

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::BootstrapMarker;
 use crate::postgres::{DataDir, Server};
+use surus_pure::cluster::cutover::purpose::{Findings, Stop};
 use surus_pure::config::CustomMethod;
 use surus_pure::postgres::guc::recovery_target::Target;
 use surus_pure::postgres::restore::backup::Backup;
@@ -37,6 +38,12 @@ pub(crate) struct RestoreRecord {
     /// The highest value that the control file has had for each limit, such as `max_connections`.
     /// A restarted recovery replays older WAL again, which may need more than the current values.
     pub limits: BTreeMap<String, String>,
+    /// Where the recovery of `--before-drop` stops next.
+    #[serde(default)]
+    pub stop: Stop,
+    /// What a restore with a purpose has found in the recovered data.
+    #[serde(default)]
+    pub findings: Option<Box<Findings>>,
 }
 
 impl RestoreRecord {

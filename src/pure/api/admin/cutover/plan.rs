@@ -1,6 +1,6 @@
 //! Describes what a request would do, so that the operator can confirm it.
 use super::copies::{self, SecondCopy};
-use super::{losses, survey};
+use super::{drops, losses, survey};
 use crate::api::bodies::cutover::Plan;
 use crate::api::snapshot::Snapshot;
 use crate::cluster::cutover::{Cutover, Job, Restore, Step, Upgrade, timeline_choice};
@@ -42,7 +42,12 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
     }
     if let Step::Start { job: Job::Restore(restore), .. } = step {
         let reports = Vec::from_iter(survey.facts.values().copied());
-        plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore, &reports));
+        match restore.before_drop() {
+            Some(it) => plan.warnings.extend(drops::abandoned_part(survey.cluster, &it.period)),
+            None => {
+                plan.warnings.extend(timeline_choice::warnings(survey.cluster, restore, &reports))
+            }
+        }
     }
     if let Step::Start { job: Job::Upgrade(upgrade), .. } = step {
         plan.warnings =
@@ -64,6 +69,10 @@ fn restore(survey: &Survey, member: &str, goal: &str, restore: &Restore) -> Vec<
         format!("take {member} out of service, and {data}"),
         format!("restore a backup there, with {goal} on timeline {}", restore.timeline),
     ];
+    if let Some(wanted) = restore.before_drop() {
+        let (table, period) = (&wanted.table, wanted.describe_period());
+        steps.insert(0, format!("search the WAL {period} for the drop or truncation of {table}"));
+    }
     match () {
         () if restore.is_drill => steps.push(format!("delete the result; {member} rejoins")),
         () if restore.switch => steps.extend(switch(survey, member, "after the target")),

@@ -2,10 +2,11 @@
 use jiff::Timestamp;
 use serde_json::{Map, Value};
 
+use super::drops::{self, Found, Search};
+use super::values::{duration, invalid, is_set, number, text};
 use crate::api::Answer;
-use crate::api::admin::fields::{self, flag};
-use crate::api::format::units;
-use crate::cluster::Millis;
+use crate::api::admin::fields;
+use crate::cluster::cutover::purpose::{BeforeDrop, Purpose};
 use crate::cluster::cutover::{Cutover, Job, Restore, Stage, Step, Target, TargetKind, Upgrade};
 use crate::config::section::restore::BUILT_IN;
 use crate::postgres::wal::lsn::Lsn;
@@ -22,7 +23,6 @@ const RESTORE_KEYS: [&str; 7] =
     ["exclusive", "timeline", "member", "method", "backup", "overwrite", "drain"];
 /// PostgreSQL's limit for the name of a restore point, in bytes.
 const NAME_BYTES_MAX: usize = 63;
-const DURATION_MS_MAX: Millis = 86_400_000;
 
 /// A valid request.
 #[derive(Clone, Debug, PartialEq)]
@@ -63,6 +63,28 @@ impl Request {
         self.dry_run && abandons_commits
     }
 
+    /// Returns the search that must precede the start of this restore. A dry run needs none.
+    pub fn search(&self) -> Option<Search> {
+        let Action::Restore(wanted) = &self.action else { return None };
+        let BeforeDrop { period, database, .. } = wanted.restore.before_drop()?.clone();
+        (!self.dry_run).then_some(Search { period, database, may_begin_later: false })
+    }
+
+    /// Adds the result of [`Request::search`].
+    ///
+    /// # Errors
+    /// Returns the response if no commit can be the wanted one, or too many.
+    pub fn with_found(mut self, found: Found) -> Result<Request, Answer> {
+        if let Action::Restore(RestoreRequest { restore, .. }) = &mut self.action
+            && let Some(wanted) = restore.before_drop()
+        {
+            let candidates =
+                drops::candidates(wanted, found).map_err(|why| Answer::new(412, why))?;
+            restore.set_candidates(candidates);
+        }
+        Ok(self)
+    }
+
     pub fn is_undo(&self) -> bool {
         self.action == Action::Control(Step::Undo)
     }
@@ -77,7 +99,8 @@ impl Request {
                 let target = if drills { &known.target } else { &new.target }.clone();
                 let timeline = wanted.timeline.unwrap_or(known.timeline);
                 is_running
-                    && Restore { target, timeline, ..new.clone() } == *known
+                    && Restore { target, timeline, ..new.clone() }.as_requested()
+                        == known.as_requested()
                     && wanted.member.as_ref().is_none_or(|name| *name == record.member)
             }
             (Action::Upgrade(wanted), Job::Upgrade(known)) => is_running && wanted.to == known.to,
@@ -115,7 +138,7 @@ pub fn parse(body: &Map<String, Value>, now: Timestamp) -> Result<Request, Answe
     let control = |step| check_keys(&["operation"]).map(|()| Action::Control(step));
     let action = match text(body, "action")?.as_deref() {
         Some("restore") => {
-            check_keys(&[&restore_keys[..], &["switch"]].concat())?;
+            check_keys(&[&restore_keys[..], &["switch", "before_drop"], &drops::KEYS].concat())?;
             Action::Restore(restore(body, false, now)?)
         }
         Some("verify") => {
@@ -161,13 +184,17 @@ fn restore(
     for (key, kind) in TARGETS {
         targets.extend(text(body, key)?.map(|value| target(kind, &value, now)).transpose()?);
     }
+    let (purpose, derived) = purpose(body, now)?.unzip();
+    targets.extend(derived);
     let creates_target = is_drill && targets.is_empty();
     if creates_target {
         let value = format!("surus_drill_{}", now.as_millisecond());
         targets.push(Target { kind: TargetKind::Name, value });
     }
     let Ok([target]) = <[Target; 1]>::try_from(targets) else {
-        return Err(invalid("exactly one of to_time, to_lsn, to_xid and to_name is required"));
+        return Err(invalid(
+            "exactly one of to_time, to_lsn, to_xid, to_name and before_drop is required",
+        ));
     };
     let (method, exclusive) = (text(body, "method")?, is_set(body, "exclusive")?);
     if let Some(name) = method.as_deref().filter(|name| BUILT_IN.contains(name)) {
@@ -178,7 +205,7 @@ fn restore(
     }
     let restore = Restore {
         target,
-        exclusive,
+        exclusive: exclusive || matches!(purpose, Some(Purpose::BeforeDrop(_))),
         timeline: 0,
         method,
         backup: text(body, "backup")?,
@@ -187,12 +214,32 @@ fn restore(
         is_drill,
         creates_target,
         drain_ms: duration(body, "drain")?.unwrap_or(5_000),
+        purpose,
     };
     Ok(RestoreRequest {
         restore,
         member: text(body, "member")?,
         timeline: number(body, "timeline")?,
     })
+}
+
+/// Returns the purpose of a restore, if it has one, and its provisional target.
+fn purpose(body: &Map<String, Value>, now: Timestamp) -> Result<Option<(Purpose, Target)>, Answer> {
+    let has = |key: &str| body.get(key).is_some_and(|value| !value.is_null());
+    let Some(table) = text(body, "before_drop")? else {
+        let stray = drops::KEYS.into_iter().find(|key| has(key));
+        return stray.map_or(Ok(None), |key| Err(invalid(format!("{key} needs before_drop"))));
+    };
+    if has("timeline") {
+        return Err(invalid("before_drop searches the present history, so it takes no timeline"));
+    }
+    // Any default could take an earlier, intended drop, or precede the oldest backup.
+    if !has("since") {
+        return Err(invalid("before_drop needs since, a time shortly before the drop"));
+    }
+    let Search { period, database, .. } = drops::search(body, now)?;
+    let wanted = BeforeDrop { table, database, period, candidates: Vec::new() };
+    Ok(Some((Purpose::BeforeDrop(wanted), Target::of_time(period.since))))
 }
 
 /// Returns the target in the spelling that PostgreSQL and the backup tools read alike.
@@ -216,40 +263,4 @@ fn target(kind: TargetKind, given: &str, now: Timestamp) -> Result<Target, Answe
     };
     let value = value.map_err(|why| invalid(format!("the target {given:?} {why}")))?;
     Ok(Target { kind, value })
-}
-
-fn invalid(text: impl Into<String>) -> Answer {
-    Answer::new(400, text.into() + "; nothing was changed")
-}
-
-fn is_set(body: &Map<String, Value>, key: &str) -> Result<bool, Answer> {
-    flag(body.get(key), key).map(|value| value == Some(true))
-}
-
-fn text(body: &Map<String, Value>, key: &str) -> Result<Option<String>, Answer> {
-    let is_valid = |text: &str| (1..=256).contains(&text.len()) && !text.contains(char::is_control);
-    match body.get(key) {
-        None | Some(Value::Null) => Ok(None),
-        Some(Value::Number(number)) => Ok(Some(number.to_string())),
-        Some(Value::String(text)) if is_valid(text) => Ok(Some(text.clone())),
-        Some(_) => Err(invalid(format!("{key} must be one line of 1 to 256 bytes"))),
-    }
-}
-
-fn number(body: &Map<String, Value>, key: &str) -> Result<Option<u32>, Answer> {
-    let parsed = |text: String| {
-        let number = text.parse().ok().filter(|number| *number > 0);
-        number.ok_or_else(|| invalid(format!("{key} must be a positive integer, not {text:?}")))
-    };
-    text(body, key)?.map(parsed).transpose()
-}
-
-fn duration(body: &Map<String, Value>, key: &str) -> Result<Option<Millis>, Answer> {
-    let parsed = |text: String| {
-        let ms = units::milliseconds(&text).and_then(|ms| Millis::try_from(ms).ok());
-        ms.filter(|ms| *ms <= DURATION_MS_MAX).ok_or_else(|| {
-            invalid(format!("{key} must be a duration of at most one day, not {text:?}"))
-        })
-    };
-    text(body, key)?.map(parsed).transpose()
 }
