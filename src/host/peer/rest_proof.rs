@@ -50,7 +50,7 @@ pub(crate) fn save_keys(state_dir: &Path, keys: &[PrivateKey]) {
     let path = state_dir.join(NODE_KEYS);
     let text: String = keys.iter().map(|key| BASE64_STANDARD.encode(key.0) + "\n").collect();
     let is_current = private_file::read(&path).is_ok_and(|old| old.as_ref() == Some(&text));
-    if !is_current && let Err(error) = private_file::write(&path, &text) {
+    if !is_current && let Err(error) = private_file::write_durably(&path, &text) {
         tracing::warn!(
             "could not write {}: {error}; until the next start, `surus ctl` on this host needs a \
              REST login for changes on other members",
