@@ -57,6 +57,9 @@ const COMMANDS: &str = "list, list -e -t, list -f json, list -e -f json, list -f
     restore --cancel --force, restore --verify --force, upgrade postgresql --undo --force, \
     demote-cluster e2e --force, restart e2e n3 --force";
 
+/// The commands that reported a failure with the exit code 0 before 0.11.0.
+const FAILURES: [&str; 2] = ["surus ctl list other", "surus ctl reinit e2e n1 --force"];
+
 /// A status code or an exit code, and the fields of the output.
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Response {
@@ -85,7 +88,11 @@ fn recording(release: &str) -> PathBuf {
 
 fn load(release: &str) -> Interface {
     let text = fs::read_to_string(recording(release)).expect("the release was recorded");
-    serde_json::from_str(&text).expect("a valid recording")
+    let mut interface: Interface = serde_json::from_str(&text).expect("a valid recording");
+    for command in FAILURES {
+        interface.entry(command.into()).and_modify(|response| response.code = Some(1));
+    }
+    interface
 }
 
 /// Each member learns of a change a moment later, so a read is repeated until it is as recorded.

@@ -9,12 +9,12 @@ use rustix::process::Signal;
 use serde_json::json;
 use surus_pure::random;
 
+use super::defaults::wait_for_quorum_standbys;
 use crate::cutover::fixture::{ctl, run};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
 use crate::harness::node::Node;
 use crate::harness::process;
 use crate::harness::sql::Sql;
-
 use crate::provision::origin::{as_postgres, is_installed};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -209,6 +209,7 @@ impl History {
     fn await_replicas(&self, leader: usize) {
         let query = "SELECT count(*) FROM pg_stat_replication \
                      WHERE sync_state = 'quorum' AND flush_lsn = pg_current_wal_flush_lsn()";
+        wait_for_quorum_standbys(&self.cluster, leader, 2);
         let leader = &self.cluster.nodes[leader];
         wait_until("both replicas", 60, || leader.sql(query).as_deref() == Some("2"));
     }
