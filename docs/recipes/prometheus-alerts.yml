@@ -218,6 +218,22 @@ groups:
           summary: Cluster {{ $labels.scope }} has no backup from the last two days.
           action: Check the log of the backup job on the primary, and see docs/backup.md.
 
+      - alert: SurusBackupListingFailed
+        expr: max by (scope) (surus_backup_listing_failed) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Cluster {{ $labels.scope }} cannot list its backups.
+          action: Run `surus doctor`, which shows the error.
+
+      - alert: SurusBackupWalMissing
+        expr: max by (scope) (surus_backup_wal_missing) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The WAL archive of {{ $labels.scope }} has a gap after the last backup.
+          action: Take a new backup. `surus doctor` names the missing segment.
+
       - alert: SurusRestoreDrillFailed
         expr: max by (scope) (surus_restore_drill_failed) == 1
         labels: {severity: warning}

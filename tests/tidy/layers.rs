@@ -41,6 +41,7 @@ const PURE: Rows = &[
     ("config/section/restore", "cluster/cutover/Restore"),
     ("config/section/tags", "postgres shared"),
     ("cluster", "postgres config shared stored"),
+    ("cluster/backups", "postgres config api/format/strip_output"),
     ("cluster/cutover/change", "postgres config shared api/format/strip_output"),
     ("cluster/standby_cluster/peer", "postgres config api/format/units"),
     ("operation", "chart machine postgres cluster"),

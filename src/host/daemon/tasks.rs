@@ -4,7 +4,7 @@ use std::rc::Rc;
 use actix::Addr;
 
 use crate::node::NodeContext;
-use crate::node::archive::{backlog, history_files, progress, retained_wal};
+use crate::node::archive::{backlog, history_files, listing, progress, retained_wal};
 use crate::node::config_files;
 use crate::node::diagnostics::certificate_expiry;
 use crate::node::flow_actor::FlowActor;
@@ -41,6 +41,7 @@ pub fn start_for_server(context: &Rc<NodeContext>, node: Addr<FlowActor>) {
     start::<file_upkeep::FileUpkeep>(context);
     start::<guard_report::GuardReport>(context);
     start::<history_files::HistoryArchiver>(context);
+    start::<listing::BackupListing>(context);
     start::<log_probe::LogProbe>(context);
     start::<logical::LogicalSlots>(context);
     start::<login_probe::LoginProbe>(context);

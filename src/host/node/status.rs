@@ -189,6 +189,7 @@ impl NodeContext {
         self.sort_order.borrow().add_to(facts);
         facts.tls = self.tls_facts();
         facts.saved_wal.clone_from(&self.rest.handle.files().saved_wal);
+        facts.backups.clone_from(&self.rest.handle.files().backups);
         if seen.reloads > 0 && self.view().cluster.system_identifier().is_none() {
             facts.reloads = Some(seen.reloads);
         }

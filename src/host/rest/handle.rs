@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::storage::journal::Reader;
 use surus_pure::api::failsafe::PromiseRequest;
 use surus_pure::api::metrics::storage::DirectorySpace;
+use surus_pure::cluster::backups::summary::Summary;
 use surus_pure::cluster::diverged_wal::saved::SavedWal;
 use surus_pure::cluster::membership::node_key::NodeKey;
 use surus_pure::cluster::state::command::{Command, Outcome};
@@ -98,6 +99,8 @@ pub(crate) struct FileStatus {
     pub(crate) has_foreign_timeline: bool,
     /// The Unix time of the last backup, if a backup job has recorded it.
     pub(crate) last_backup_at: Option<i64>,
+    /// What this member knows about the backups while it is the leader.
+    pub(crate) backups: Option<Shared<Summary>>,
     /// The number of crashes of PostgreSQL since the daemon started.
     pub(crate) crashes: u64,
     /// The errors of the last reload.

@@ -2,6 +2,7 @@
 //!
 //! Names, types and labels match Patroni's, because alert rules depend on them. The help texts
 //! differ.
+mod backups;
 pub mod certificates;
 mod cutover;
 pub mod guard;
@@ -27,6 +28,7 @@ pub fn text(snapshot: &Snapshot, files: &[(&'static str, i64)]) -> String {
     own::own(&mut page, snapshot, files);
     replacements::add(&mut page, snapshot);
     cutover::add(&mut page, snapshot);
+    backups::add(&mut page, snapshot);
     page.text
 }
 

@@ -6,6 +6,7 @@
 pub mod admin;
 pub mod arbiter;
 pub mod auth;
+pub mod backups;
 pub mod bodies;
 pub mod cluster;
 pub mod events;

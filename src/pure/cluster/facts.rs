@@ -20,6 +20,7 @@ pub mod wait;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::backups::summary::Summary;
 use super::diverged_wal::saved::SavedWal;
 use super::encryption::TlsFacts;
 use super::failover::last_leader::LastLeader;
@@ -256,6 +257,9 @@ pub struct Facts {
     /// The diverged WAL that the member has saved. `None` if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub saved_wal: Option<Shared<Vec<SavedWal>>>,
+    /// What the leader knows about the backups. `None` on other members, and without a listing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups: Option<Shared<Summary>>,
     /// The facts that the consensus adds. Their keys are at the top level of the JSON object.
     #[serde(flatten)]
     pub derived: Derived,

@@ -1,4 +1,5 @@
 //! The state that Raft replicates, and the rules that operate on it.
+pub mod backups;
 pub mod consistency;
 pub mod cutover;
 pub mod diverged_wal;

@@ -250,6 +250,7 @@ section! { RESTORE, compare_restore(RestoreSettings), "restore.";
     method: Now "method";
     args: Now "args";
     check: Now "check";
+    list: Now "list";
 }
 
 section! { WATCHDOG, compare_watchdog(Watchdog), "watchdog.";

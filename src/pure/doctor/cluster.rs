@@ -1,4 +1,5 @@
 //! Findings about the whole cluster. Mutually reachable members report the same findings.
+mod backups;
 pub(super) mod cutover;
 mod saved_wal;
 pub(super) mod sort_order;
@@ -19,7 +20,7 @@ use crate::why::diagnosis::{build_error, diagnose};
 use crate::why::outage::{self, OutageKind};
 use crate::why::{change, commit_remedy};
 
-const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
+const RULES: [fn(&Snapshot) -> Option<Finding>; 17] = [
     no_primary,
     failover,
     voters,
@@ -35,6 +36,8 @@ const RULES: [fn(&Snapshot) -> Option<Finding>; 15] = [
     cutover::open,
     cutover::failed_step,
     cutover::failed_drill,
+    backups::unreadable,
+    backups::coverage,
 ];
 
 /// The number of Raft log entries by which a member may lag before it is reported.

@@ -1,4 +1,5 @@
 //! Tests the findings of `surus doctor` on synthetic cluster states.
+mod backups;
 mod host;
 mod service;
 mod waits;

@@ -2,6 +2,7 @@
 mod streamed;
 
 use super::{Finding, critical, diagnosed, warning};
+use crate::api::backups;
 use crate::api::snapshot::{Snapshot, valid_sql_facts};
 use crate::cluster::facts::Facts;
 use crate::cluster::facts::failure::FailureKind;
@@ -75,7 +76,8 @@ pub(super) fn skipped_timeline(snapshot: &Snapshot) -> Vec<Finding> {
     let Some(facts) = snapshot.primary_facts() else { return Vec::new() };
     let reports = snapshot.view.facts.values();
     let backup_at = reports.filter_map(|it| it.facts.archive_progress.as_ref()?.backup_at).max();
-    let report = |sql| streamed::findings(&snapshot.view.cluster, sql, backup_at);
+    let listed = backups::known(snapshot).and_then(|summary| Some(summary.last()?.wal?.timeline));
+    let report = |sql| streamed::findings(&snapshot.view.cluster, sql, (backup_at, listed));
     valid_sql_facts(facts).map(report).unwrap_or_default()
 }
 

@@ -25,8 +25,9 @@ use self::timeline::Timeline;
 use crate::api::admin::cutover;
 use crate::api::format::strip_output;
 use crate::api::snapshot::Snapshot;
-use crate::api::{cluster, members};
+use crate::api::{backups, cluster, members};
 use crate::cluster::Millis;
+use crate::cluster::backups::summary::Summary;
 use crate::config::redact::redacted;
 use crate::doctor::{self, Finding};
 use crate::dump;
@@ -55,6 +56,7 @@ struct Data {
     votes: Value,
     /// Whether the cluster survives the loss of each site, as in `GET /cluster`.
     sites: Vec<Value>,
+    backups: Option<Summary>,
     findings: Vec<Finding>,
     members: Vec<MemberData>,
     history: Vec<Step>,
@@ -82,6 +84,7 @@ impl Data {
             quorum_age_ms: quorum_at.map(|at| snapshot.now.saturating_sub(at)),
             votes: members::votes(snapshot),
             sites: body["sites"].as_array().cloned().unwrap_or_default(),
+            backups: backups::known(snapshot).cloned(),
             findings: Vec::new(),
             timeline: change.and_then(|change| timeline::of(change, &members, &history)),
             members,

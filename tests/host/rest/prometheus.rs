@@ -6,6 +6,7 @@ use std::process::{Command, Output};
 
 use surus_pure::api::metrics;
 use surus_pure::api::metrics::storage::{self, DirectorySpace};
+use surus_pure::cluster::backups::summary::{Listed, Period, Summary};
 use surus_pure::cluster::failover::phases::{LeaderChange, Phases};
 
 use super::node::replica;
@@ -41,6 +42,11 @@ fn page() -> String {
     node.local.rest_certificate_ends_at = Some(1_795_332_300);
     let phases = Phases { writable: Some(1_050), ..Phases::default() };
     node.view.cluster.leader_changes.push(LeaderChange { phases, ..LeaderChange::default() });
+    let periods = vec![Period { until: Some(1), ..Period::default() }];
+    let listed = Some(Listed { periods, ..Listed::default() });
+    let system_identifier = node.view.cluster.system_identifier().expect("initialized").into();
+    let own = node.view.facts.get_mut(&node.view.own_id).expect("the node has facts");
+    own.facts.backups = Some(Summary { system_identifier, listed, ..Summary::default() }.into());
     let guard = surus_pure::api::metrics::guard::text(&node.snapshot(), &Default::default());
     let reload = surus_pure::api::metrics::last_reload(&node.snapshot(), true);
     let passwords = metrics::wrong_passwords(&node.snapshot(), 0);

@@ -3,6 +3,7 @@ pub(crate) mod backlog;
 pub mod history_files;
 mod inherited_wal;
 mod last_backup;
+pub(crate) mod listing;
 pub mod pending_wal;
 pub(crate) mod progress;
 pub(crate) mod retained_wal;

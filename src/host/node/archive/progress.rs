@@ -227,6 +227,8 @@ async fn report(
     }
     let (reader, files) = (server.clone(), listing.clone());
     let backup = blocking(move || reader.wal().last_backup(&files)).await?;
+    let listed = context.rest.handle.files().backups.clone();
+    let backup = backup.max(listed.and_then(|summary| summary.last_start(listing.segment_bytes)));
     let seen = Observation {
         current: sql.flush_lsn.0 / listing.segment_bytes.max(1),
         segment_bytes: listing.segment_bytes,

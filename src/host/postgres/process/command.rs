@@ -51,6 +51,8 @@ pub struct Program {
     secret: Option<Arc<OwnedFd>>,
     /// An in-memory file with the standard input, which is otherwise empty.
     input: Option<Arc<OwnedFd>>,
+    /// The file that receives the standard output, which is otherwise read line by line.
+    output: Option<Arc<OwnedFd>>,
     /// User namespace mapping, if any, under which the command sees a different uid.
     uid_map: Option<String>,
     dir: Option<PathBuf>,
@@ -72,6 +74,7 @@ impl Program {
             mark: Some(mark.display().to_string()),
             secret: None,
             input: None,
+            output: None,
             uid_map: None,
             dir: None,
             step: None,
@@ -127,6 +130,12 @@ impl Program {
         let fd = in_memory(text).context("could not create an in-memory file for the input")?;
         self.input = Some(Arc::new(fd));
         Ok(self)
+    }
+
+    /// Sends the standard output to `file`, which stays open until the command has ended.
+    pub(crate) fn output_to(mut self, file: OwnedFd) -> Program {
+        self.output = Some(Arc::new(file));
+        self
     }
 
     /// Lets background processes keep running after the command has exited on its own. They are
@@ -310,7 +319,7 @@ impl Program {
         command.envs(self.env.iter().map(|(name, value)| (name, value)));
         let (run_as, parent) = (self.run_as.clone(), rustix::process::getpid());
         let (secret, uid_map) = (self.secret.clone(), self.uid_map.clone());
-        let input = self.input.clone();
+        let redirected = [(self.input.clone(), 0), (self.output.clone(), 1)];
         // SAFETY: only async-signal-safe system calls on memory prepared before the fork.
         unsafe {
             command.pre_exec(move || {
@@ -325,8 +334,10 @@ impl Program {
                 if let Some(fd) = &secret {
                     rustix::io::fcntl_setfd(fd, rustix::io::FdFlags::empty())?;
                 }
-                if input.as_ref().is_some_and(|fd| libc::dup2(fd.as_raw_fd(), 0) < 0) {
-                    return Err(std::io::Error::last_os_error());
+                for (fd, to) in &redirected {
+                    if fd.as_ref().is_some_and(|fd| libc::dup2(fd.as_raw_fd(), *to) < 0) {
+                        return Err(std::io::Error::last_os_error());
+                    }
                 }
                 if rustix::process::getppid() != Some(parent) {
                     return Err(std::io::ErrorKind::Interrupted.into());

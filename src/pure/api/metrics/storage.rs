@@ -1,5 +1,6 @@
 //! The series about disk space, the WAL archive and backups. Only the daemon knows their values.
 use super::Page;
+use crate::api::backups;
 use crate::api::snapshot::Snapshot;
 
 /// The space on the file system of one directory, in bytes.
@@ -33,11 +34,17 @@ pub fn foreign_timeline(snapshot: &Snapshot, is_found: bool) -> String {
     page.text
 }
 
-/// Returns the series about the last backup, or nothing if its Unix time is unknown.
-pub fn last_backup(snapshot: &Snapshot, time: Option<i64>) -> String {
+/// Returns the series about the last backup, or nothing if its Unix time is unknown. `recorded` is
+/// the time of this member's file `last-backup`.
+pub fn last_backup(snapshot: &Snapshot, recorded: Option<i64>) -> String {
     let mut page = Page::new(snapshot);
-    let help = "Unix time of the last backup that a job on this member has recorded; else absent.";
-    if let Some(time) = time {
+    let listed = backups::known(snapshot).and_then(|summary| summary.listed.as_ref());
+    let listed = listed.and_then(|it| {
+        it.last.as_ref().map(|backup| backup.ended_at).or((!it.is_partial).then_some(0))
+    });
+    let help =
+        "Unix time of the last listed or recorded backup; 0 if none exists, absent if unknown.";
+    if let Some(time) = recorded.max(listed) {
         page.gauge("surus_last_backup_time_seconds", help, time);
     }
     page.text

@@ -16,6 +16,9 @@ const PLACEHOLDERS: [&str; 4] = ["type", "target", "timeline", "backup"];
 /// The methods that copy a running server or create an empty one.
 pub(crate) const BUILT_IN: [&str; 3] = ["basebackup", "delta", "initdb"];
 
+/// The value of `restore.list` that disables the listing.
+pub(crate) const NO_LISTING: &str = "none";
+
 /// The section `restore`, which defines how this node restores a backup. Dumps contain the
 /// serialized field names.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -29,6 +32,9 @@ pub struct RestoreSettings {
     /// The command that checks the restored server.
     #[serde(rename = "restore_check", skip_serializing_if = "Option::is_none")]
     pub check: Option<String>,
+    /// The command that lists the backups.
+    #[serde(rename = "restore_list", skip_serializing_if = "Option::is_none")]
+    pub list: Option<String>,
 }
 
 pub(crate) fn read(section: &Section) -> RestoreSettings {
@@ -36,7 +42,16 @@ pub(crate) fn read(section: &Section) -> RestoreSettings {
         method: read_method(section),
         args: read_args(section),
         check: section.filled_text("check"),
+        list: read_list(section),
     }
+}
+
+fn read_list(section: &Section) -> Option<String> {
+    let command = section.filled_text("list")?;
+    if command_words(&command).is_none() {
+        section.fault("list", "has an unterminated quote; add the closing quote");
+    }
+    Some(command)
 }
 
 fn read_method(section: &Section) -> Option<String> {
@@ -64,9 +79,7 @@ pub fn method(
     settings: &PostgresSettings,
     restore: &Restore,
 ) -> Result<CustomMethod, Problem> {
-    let own = config.postgresql.as_ref().ok_or("a witness does not run PostgreSQL")?;
-    let mut method =
-        find(config, own, restore.method.as_deref().or(config.restore.method.as_deref()))?;
+    let mut method = named_or_default(config, restore.method.as_deref())?;
     let args = config.restore.args.as_deref().unwrap_or_default();
     if restore.backup.is_some() && !args.contains("{backup}") {
         return Err(problem!("--backup needs the placeholder {{backup}} in restore.args"));
@@ -91,6 +104,15 @@ pub fn method(
     conf.insert("recovery_target_timeline".into(), restore.timeline.to_string().into());
     conf.insert("recovery_target_action".into(), "promote".into());
     Ok(CustomMethod { recovery_conf: Some(conf), keep_existing_recovery_conf: false, ..method })
+}
+
+/// Returns the method `name`, or else the default method, without `restore.args`.
+pub(crate) fn named_or_default(
+    config: &Config,
+    name: Option<&str>,
+) -> Result<CustomMethod, Problem> {
+    let own = config.postgresql.as_ref().ok_or("a witness does not run PostgreSQL")?;
+    find(config, own, name.or(config.restore.method.as_deref()))
 }
 
 /// Returns true if the method of `restore` is a replica method with `keep_data`.
@@ -250,6 +272,7 @@ mod tests {
     fn invalid_section_is_rejected_with_its_key() {
         for (section, wanted) in [
             ("{method: delta}", "restore.method"),
+            ("{list: '\"x'}", "restore.list"),
             ("{args: '--at={time}'}", "unknown placeholder"),
             ("{args: '\"x'}", "unterminated quote"),
         ] {

@@ -10,14 +10,15 @@ use crate::doctor::{Finding, warning};
 use crate::postgres::slot::{ARCHIVE_SLOT, slot_name};
 use crate::postgres::wal::lsn::Lsn;
 
-/// Returns one finding for each streaming archiver of `primary`, unless the last backup, at the
-/// Unix time `backup_at`, follows the last skipped ID.
+/// Returns one finding for each streaming archiver of `primary`, unless a backup follows the last
+/// skipped ID. The last one was recorded at the Unix time `backup_at`, or `listed` on a timeline.
 pub(super) fn findings(
     cluster: &ClusterState,
     primary: &SqlFacts,
-    backup_at: Option<i64>,
+    (backup_at, listed): (Option<i64>, Option<u32>),
 ) -> Vec<Finding> {
-    let skip = last_skip(cluster, primary.timeline).filter(|(_, at)| backup_at <= Some(*at));
+    let lacks_backup = |(id, at): &(u32, i64)| backup_at <= Some(*at) && listed <= Some(*id);
+    let skip = last_skip(cluster, primary.timeline).filter(lacks_backup);
     let Some((skipped, _)) = skip else { return Vec::new() };
     let is_own = |slot: &Slot| {
         slot.name == ARCHIVE_SLOT
@@ -32,8 +33,8 @@ pub(super) fn findings(
             slot.name
         );
         let remedy = format!(
-            "take a new backup, and then touch last-backup on a member (see backup.md); to restore \
-             an older backup, set recovery_target_timeline to {}",
+            "take a new backup, and touch last-backup on a member unless Surus lists the backups \
+             (see backup.md); to restore an older backup, set recovery_target_timeline to {}",
             primary.timeline
         );
         warning("skipped_timeline", text, remedy)
@@ -112,11 +113,12 @@ mod tests {
 
     #[test]
     fn only_slot_of_archiver_is_reported_until_later_backup() {
-        let found = findings(&cluster(), &primary(), Some(999));
+        let found = findings(&cluster(), &primary(), (Some(999), Some(1)));
         assert!(found.len() == 1 && found[0].sentence.contains("slot barman"), "{found:?}");
         assert!(found[0].remedy.ends_with("recovery_target_timeline to 4"), "{found:?}");
-        assert_eq!(findings(&cluster(), &primary(), None), found);
-        assert_eq!(findings(&cluster(), &primary(), Some(1001)), []);
+        assert_eq!(findings(&cluster(), &primary(), (None, None)), found);
+        assert_eq!(findings(&cluster(), &primary(), (Some(1001), Some(1))), []);
+        assert_eq!(findings(&cluster(), &primary(), (None, Some(3))), []);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 // Renders the members as cards, with a band for each site and an arrow for each replication link.
 import { byId, html, patch, svg } from "./dom.js";
-import { formatBytes, formatCount, formatDuration } from "./format.js";
+import { formatBytes, formatCount, formatDuration, formatTime } from "./format.js";
 
 const LEADER_ROLES = ["primary", "standby_leader"];
 const ROLES = {
@@ -117,14 +117,38 @@ function siteHeader(name, site) {
     site && html("span.loss", { class: !site.survivable && "problem" }, lossText(site)));
 }
 
+/**
+ * @param {string} term
+ * @param {string} value
+ * @param {string} note
+ */
+function figure(term, value, note, alert = false) {
+  return html("div.figure", { class: alert && "alert" },
+    html("dt", {}, term),
+    html("dd.value", {}, alert && "▲ ", value),
+    html("dd.note", {}, note));
+}
+
+/** @param {Data} data */
+function backupFigures(data) {
+  if (!data.backups) return [];
+  const { listed, problem } = data.backups;
+  const [last, period] = [listed?.last, listed?.periods.at(-1)];
+  if (!last || !period) {
+    const note = problem ? "the backups could not be listed" : "nothing can be restored";
+    return [figure("Last backup", problem ? "Unknown" : "None", note, true)];
+  }
+  const until = period.until == null ? "the end of the archive" : formatTime(data, period.until * 1000);
+  return [
+    figure("Last backup", `${formatDuration(data.at_ms - last.ended_at * 1000)} ago`, last.label,
+      problem != null),
+    figure("Recoverable from", formatTime(data, period.from * 1000),
+      `to ${until}${period.gap ? ", where WAL is missing" : ""}`, period.gap != null),
+  ];
+}
+
 /** @param {Data} data */
 function keyFigures({ members, votes, quorum, why }) {
-  /** @type {(term: string, value: string, note: string, alert?: boolean) => Element} */
-  const figure = (term, value, note, alert = false) =>
-    html("div.figure", { class: alert && "alert" },
-      html("dt", {}, term),
-      html("dd.value", {}, alert && "▲ ", value),
-      html("dd.note", {}, note));
   const leader = why?.no_primary ? undefined : members.find(isLeader);
   const standbys = members.filter((member) => member.sync);
   const lags = members.flatMap((m) => (m.responsive === false ? [] : (m.lag_bytes ?? [])));
@@ -193,7 +217,7 @@ export function renderCluster(data, silenceMs) {
   const ordered = [...cards.filter(({ member }) => member.role !== "witness"), ...cards];
   const names = [...new Set(ordered.map(({ member }) => siteOf(member)))];
   const hasSites = names.some((name) => name != null);
-  patch(byId("figures"), ...keyFigures(data));
+  patch(byId("figures"), ...keyFigures(data), ...backupFigures(data));
   patch(byId("sites"), ...names.map((name) =>
     html("div.site", { "data-key": name, "data-site": name, "--columns": columns },
       hasSites && siteHeader(name, data.sites.find((site) => site.name === name)),

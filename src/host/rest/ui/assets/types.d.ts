@@ -13,6 +13,7 @@ interface Data {
   quorum_age_ms: number | null;
   votes: { voters: number; majority: number; can_lose: number; dead: string[] } | null;
   sites: Site[];
+  backups: Backups | null;
   findings: Finding[];
   members: Member[];
   history: Step[];
@@ -22,6 +23,15 @@ interface Data {
   entries?: Entry[];
   problems?: Problems;
   gaps?: string[];
+}
+
+/** The leader's summary of the backups. Its times are in seconds since the Unix epoch. */
+interface Backups {
+  listed: {
+    last: { label: string; ended_at: number } | null;
+    periods: { from: number; until: number | null; gap: string | null }[];
+  } | null;
+  problem: string | null;
 }
 
 /** A transition, an event or a log line. An event of the cluster has no members. */

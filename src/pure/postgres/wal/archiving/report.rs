@@ -12,7 +12,7 @@ pub struct Observation {
     /// The number of a segment that was being written before the files were listed.
     pub current: u64,
     pub segment_bytes: u64,
-    /// The first segment of the last backup that was taken from this server.
+    /// The first segment of the last backup that is listed, or was taken from this server.
     pub backup: Option<SegmentId>,
     /// The timeline that a restore of the running cluster has begun.
     pub restored_timeline: Option<u32>,
