@@ -63,7 +63,7 @@ pub(crate) const PRIVATE: [&str; 11] = [
 ];
 
 /// The directory with the files below. PostgreSQL's OS user owns it.
-pub(crate) const SERVER: &str = "postgresql";
+pub const SERVER: &str = "postgresql";
 /// PostgreSQL's output.
 pub(crate) const SERVER_LOG: &str = "postgresql.log";
 /// The ID by which this node recognizes the copy in the data directory as its own.
@@ -93,7 +93,7 @@ pub(crate) const DELTA_RECORD: &str = "delta-copy.json";
 /// The directory that a check of the delta copy examines in place of the data directory.
 pub(crate) const DELTA_PREVIEW: &str = "delta-preview";
 /// A backup job sets the modification time of this file to the time of the last backup.
-pub(crate) const LAST_BACKUP: &str = "last-backup";
+pub const LAST_BACKUP: &str = "last-backup";
 /// The record of how far the WAL is archived.
 pub(crate) const ARCHIVE_PROGRESS: &str = "archive-progress.json";
 /// The restore_command that a replica method has written.

@@ -5,11 +5,6 @@ use std::collections::BTreeSet;
 
 use super::source::{Modules, is_within, modules, parse};
 
-/// Fields that only methods of the configuration read.
-const READ_BY_METHODS: &[&str] = &[
-    "create_replica_methods", // Postgresql::methods
-];
-
 /// Returns the public fields in `pure/config` that no other module mentions, sorted by name.
 fn unread_fields(modules: &Modules) -> Vec<&str> {
     let (config, others): (Vec<_>, Vec<_>) =
@@ -22,7 +17,7 @@ fn unread_fields(modules: &Modules) -> Vec<&str> {
 /// Spec: CK-4.
 #[test]
 fn every_config_field_is_read() {
-    assert_eq!(unread_fields(&modules()), READ_BY_METHODS, "use or remove each unread field");
+    assert_eq!(unread_fields(&modules()), [""; 0], "use or remove each unread field");
 }
 
 #[test]

@@ -291,6 +291,17 @@ async fn standby_cluster_uses_its_configured_replica_methods() {
     assert_eq!(found, [("archive", true)]);
 }
 
+/// A demotion writes a `standby_cluster` section without methods.
+/// Spec: M-2.
+#[actix::test]
+async fn standby_cluster_without_replica_methods_uses_those_of_postgresql() {
+    let node =
+        FakeNode::new("  create_replica_methods: [tool, basebackup]\n  tool: {command: b}\n");
+    node.configure(&json!({"standby_cluster": {"host": "a"}}));
+    let found: Vec<_> = methods(&node.context).into_iter().map(|method| method.name).collect();
+    assert_eq!(found, ["tool", "basebackup"]);
+}
+
 /// Each input determines whether this node remains leader, steps down or stops PostgreSQL.
 #[actix::test]
 async fn situation_includes_local_and_consensus_observations() {

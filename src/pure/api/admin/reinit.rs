@@ -71,7 +71,8 @@ fn validation_error(snapshot: &Snapshot, wanted: &Reinit) -> Option<String> {
     let is_built_in = |name: &str| name == "basebackup" || name == DELTA && has_delta;
     let known = |name: &str| methods.iter().any(|m| m.name == name) || is_built_in(name);
     if let Some(name) = wanted.method.as_deref().filter(|name| !known(name)) {
-        let parent = section.map_or("postgresql", |_| "standby_cluster");
+        let has_own_list = section.is_some_and(|it| !it.create_replica_methods.is_empty());
+        let parent = if has_own_list { "standby_cluster" } else { "postgresql" };
         return Some(format!("{name} is not listed in {parent}.create_replica_methods"));
     }
     let custom = wanted.method.as_deref().is_some_and(|name| name != "basebackup");

@@ -92,13 +92,12 @@ impl Postgresql {
     /// The default of `cutover_task_timeout`. It suffices for the full backup of a large database.
     pub const CUTOVER_TASK_TIMEOUT_S: u64 = 12 * 3600;
 
-    /// Returns the replica creation methods in order. A standby cluster has its own cluster-wide
-    /// list, by default `basebackup`, of methods that are defined in each node's file.
+    /// Returns the replica creation methods in order. A standby cluster can have its own
+    /// cluster-wide list of methods that are defined in each node's file.
     pub fn methods(&self, standby: Option<&StandbyCluster>) -> Vec<ReplicaMethod> {
-        let Some(standby) = standby else { return self.create_replica_methods.clone() };
-        let names = standby.create_replica_methods.iter();
+        let names = standby.iter().flat_map(|standby| &standby.create_replica_methods);
         let listed: Vec<_> = names.map(|name| self.method(name)).collect();
-        if listed.is_empty() { vec![self.method("basebackup")] } else { listed }
+        if listed.is_empty() { self.create_replica_methods.clone() } else { listed }
     }
 
     /// Returns the method with this name. If it has no section, the name itself is the command, as
