@@ -34,7 +34,7 @@ getent passwd postgres >/dev/null || useradd --system --non-unique --uid 26 --gi
 %preun
 # The argument is 0 for a removal and 1 for an upgrade.
 if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then
-    systemctl disable --now surus-verify.timer surus.service
+    systemctl disable --now surus-backup.timer surus-first-backup.service surus-verify.timer surus.service
 fi
 
 %postun

@@ -12,7 +12,7 @@ lint_without_build() {
     check shellcheck .ci/run .github/run-in-debian fuzz/instrument scripts/{benchmark,build-release,package,test,unpack-package} \
         scripts/install-{conda,patroni,postgresql-19,test-programs} scripts/test-runner scripts/tiers/*.sh \
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
-        packaging/helm/scripts/*.sh tests/kubernetes/node.sh
+        packaging/helm/scripts/*.sh src/tools/init/install.sh tests/kubernetes/node.sh
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,durability,kubernetes,patroni/migration,soak} \
         tests/{manual,watchdog} benches/{copy,pooler}
     check "${mypy[@]}" "${python[@]}"

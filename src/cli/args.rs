@@ -6,7 +6,9 @@ use clap_complete::Shell;
 
 use crate::ctl::command::{chart, dump, replay, view};
 use crate::ctl::config_file::{ConfigOption, DaemonConfig};
-use crate::tools::{barman, from_patroni, init, kubernetes, quorum_loss, rejoin, snapshot, wale};
+use crate::tools::{
+    barman, from_patroni, init, kubernetes, pgbackrest, quorum_loss, rejoin, snapshot, wale,
+};
 use crate::{ctl, demo};
 
 /// High availability for PostgreSQL, with Patroni's interfaces and embedded Raft
@@ -19,8 +21,8 @@ pub(super) struct Arguments {
 
 #[derive(Subcommand)]
 pub(super) enum Task {
-    /// Write the configuration files of a new cluster
-    Init(init::InitArgs),
+    /// Write the files of a new cluster, a second site, a clone or one more member
+    Init(Box<init::InitArgs>),
     /// Run the daemon in the foreground
     Run(DaemonConfig),
     /// Reload the daemon on this host, and fail if it rejects the configuration or a value in it
@@ -84,6 +86,13 @@ pub(super) enum Task {
     Demo(demo::DemoArgs),
     /// Update the Services of the Helm chart and delete stuck pods, as a sidecar of each member
     Kubernetes(kubernetes::KubernetesArgs),
+    /// Run a backup job with pgBackRest, as the systemd units do on every database host
+    Pgbackrest {
+        #[command(flatten)]
+        option: ConfigOption,
+        #[command(subcommand)]
+        job: pgbackrest::Job,
+    },
     /// Restore the latest WAL-E backup, unless too much WAL has been written since
     WaleRestore(wale::WaleArgs),
     /// Make a Barman server restore a backup or switch its configuration model

@@ -20,7 +20,7 @@ impl Group {
 
     pub(super) fn of(command: &Command) -> Group {
         match command.get_name() {
-            "wale-restore" | "barman" => Group::Hook,
+            "pgbackrest" | "wale-restore" | "barman" => Group::Hook,
             "chart" | "sim" | "generate" => Group::Developer,
             _ => Group::Operator,
         }
@@ -29,7 +29,7 @@ impl Group {
     pub(super) fn title(self) -> &'static str {
         match self {
             Group::Operator => "Commands",
-            Group::Hook => "Replica methods and callbacks",
+            Group::Hook => "Backup jobs, replica methods and callbacks",
             Group::Developer => "Developer tools",
         }
     }

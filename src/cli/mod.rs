@@ -19,7 +19,7 @@ use crate::ctl::command::{chart, dump, reload, replay, validate, view};
 use crate::ctl::{self, Outcome};
 use crate::demo;
 use crate::tools::snapshot::{self, SnapshotCommand};
-use crate::tools::{barman, from_patroni, init, kubernetes, quorum_loss, rejoin, wale};
+use crate::tools::{barman, from_patroni, init, kubernetes, pgbackrest, quorum_loss, rejoin, wale};
 
 /// Runs `surus` with the arguments that follow the program name, and returns the exit code.
 pub fn run(args: Vec<OsString>) -> i32 {
@@ -120,6 +120,7 @@ fn perform(task: Task) -> Outcome<i32> {
         Task::WhatIf(args) => surus_sim::what_if::main(&args),
         Task::Demo(args) => demo::run(args),
         Task::Kubernetes(args) => kubernetes::run(&args),
+        Task::Pgbackrest { option, job } => ctl::exit_code(pgbackrest::run(&job, &option.find()?)),
         Task::WaleRestore(args) => wale::run(&args),
         Task::Barman(args) => barman::perform(args),
         Task::Chart(command) => match chart::run(command) {

@@ -6,8 +6,8 @@ use anyhow::{Context, anyhow, bail};
 /// The longest name that PostgreSQL accepts for a replication slot or an `application_name`.
 const NAME_LENGTH_MAX: usize = 63;
 
-/// A future member of the cluster.
-#[derive(Debug)]
+/// A member of the cluster, or the host of a load balancer.
+#[derive(Clone, Debug)]
 pub struct Host {
     pub name: String,
     /// An IP address in canonical form, or a host name in lower case.
@@ -29,47 +29,73 @@ impl Host {
         self.address.parse().map_or_else(|_| self.address.clone(), single_host)
     }
 
-    /// Returns the name as it appears in a replication slot's name, which must be unique.
     fn slot_name(&self) -> String {
-        self.name.to_lowercase().replace(['-', '.'], "_")
+        slot_name(&self.name)
     }
 }
 
-/// Parses `[NAME=]ADDRESS` arguments, and rejects duplicate names and addresses.
+/// Returns a name as it appears in a replication slot's name, which must be unique.
+pub fn slot_name(name: &str) -> String {
+    name.to_lowercase().replace(['-', '.'], "_")
+}
+
+/// Returns the hosts that run PostgreSQL.
+pub fn servers(hosts: &[Host]) -> impl Iterator<Item = &Host> {
+    hosts.iter().filter(|host| !host.is_witness)
+}
+
+/// Parses the `[NAME=]ADDRESS` arguments of members.
 pub fn parse(databases: &[String], witnesses: &[String]) -> anyhow::Result<Vec<Host>> {
-    let mut hosts: Vec<Host> = Vec::new();
-    for (index, text) in databases.iter().chain(witnesses).enumerate() {
-        let host = host(text, index + 1, index >= databases.len())
-            .with_context(|| format!("invalid host {text:?}"))?;
-        if let Some(other) = hosts.iter().find(|other| other.address == host.address) {
-            let (first, second) = (&other.name, &host.name);
-            bail!("{first} and {second} have the same address; each member needs its own host");
+    let parse = |(index, text): (usize, &String)| {
+        let is_witness = index >= databases.len();
+        let default_name = format!("{}{}", if is_witness { "witness" } else { "pg" }, index + 1);
+        let host = host(text, default_name).with_context(|| format!("invalid host {text:?}"))?;
+        anyhow::Ok(Host { is_witness, ..host })
+    };
+    let hosts = databases.iter().chain(witnesses).enumerate().map(parse);
+    distinct(hosts.collect::<Result<_, _>>()?)
+}
+
+/// Parses the `[NAME=]ADDRESS` arguments of load balancers.
+pub fn parse_proxies(texts: &[String]) -> anyhow::Result<Vec<Host>> {
+    let parse = |(index, text): (usize, &String)| {
+        host(text, format!("proxy{}", index + 1)).with_context(|| format!("invalid host {text:?}"))
+    };
+    distinct(texts.iter().enumerate().map(parse).collect::<Result<_, _>>()?)
+}
+
+/// Rejects duplicate names and addresses.
+pub fn distinct(hosts: Vec<Host>) -> anyhow::Result<Vec<Host>> {
+    for (index, host) in hosts.iter().enumerate() {
+        let (earlier, second) = (&hosts[..index], &host.name);
+        if let Some(other) = earlier.iter().find(|other| other.address == host.address) {
+            let first = &other.name;
+            bail!("{first} and {second} have the same address; give each host once, with one name");
         }
-        if let Some(other) = hosts.iter().find(|other| other.slot_name() == host.slot_name()) {
+        if let Some(other) = earlier.iter().find(|other| other.slot_name() == host.slot_name()) {
             bail!(
-                "the member names {} and {} are the same or too similar; choose distinct names \
+                "the names {} and {second} are the same or too similar; choose distinct names \
                  with NAME=ADDRESS",
-                other.name,
-                host.name
+                other.name
             );
         }
-        hosts.push(host);
     }
     Ok(hosts)
 }
 
-fn host(text: &str, number: usize, is_witness: bool) -> anyhow::Result<Host> {
+fn host(text: &str, default_name: String) -> anyhow::Result<Host> {
     let (given, rest) = text.split_once('=').map_or((None, text), |(a, b)| (Some(a), b));
     let address = address(rest)?;
     let name = match (given, address.parse::<IpAddr>()) {
         (Some(given), _) => name(given)?,
-        (None, Ok(_)) => format!("{}{number}", if is_witness { "witness" } else { "pg" }),
+        (None, Ok(_)) => default_name,
         (None, Err(_)) => name(address.split('.').next().unwrap_or_default())?,
     };
-    Ok(Host { name, address, is_witness })
+    Ok(Host { name, address, is_witness: false })
 }
 
-fn address(text: &str) -> anyhow::Result<String> {
+/// Validates an IP address or a host name, and returns its canonical form.
+pub fn address(text: &str) -> anyhow::Result<String> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     if let Ok(ip) = bare.parse::<IpAddr>() {
         if ip.is_unspecified() || ip.is_multicast() {

@@ -1,10 +1,24 @@
-use std::collections::BTreeSet;
+mod derived;
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::Context;
 use clap::Parser;
+use serde_json::Value;
 use surus_host::config;
 use surus_pure::config::Config;
 
+use super::options::postgres_home;
 use super::*;
+
+const BUCKET_VARIABLES: [(&str, &str); 3] = [
+    ("AWS_ACCESS_KEY_ID", "writer"),
+    ("AWS_SECRET_ACCESS_KEY", "s3cr#t=/+"),
+    ("AWS_REGION", "eu-central-1"),
+];
 
 #[derive(Parser)]
 struct Command {
@@ -14,10 +28,33 @@ struct Command {
 
 /// Runs `surus init` with `dir/out` as its output directory.
 fn init(dir: &Path, words: &[&str]) -> Result<String, String> {
+    init_with(dir, words, &[], &Value::Null)
+}
+
+/// `bodies` has the responses of the source's cluster, by path.
+fn init_with(
+    dir: &Path,
+    words: &[&str],
+    variables: &[(&str, &str)],
+    bodies: &Value,
+) -> Result<String, String> {
     let output = dir.join("out").display().to_string();
     let argv = ["init", "--output", &output].into_iter().chain(words.iter().copied());
     let command = Command::try_parse_from(argv).map_err(|error| error.to_string())?;
-    write_all(&command.args).map_err(|error| format!("{error:#}"))
+    let surroundings = Surroundings {
+        variable: &|name| variables.iter().rfind(|it| it.0 == name).map(|it| it.1.to_owned()),
+        get: &|_, path| bodies.get(path).cloned().context("no member responded"),
+    };
+    write_all(&command.args, &surroundings).map_err(|error| format!("{error:#}"))
+}
+
+fn temp_dir() -> tempfile::TempDir {
+    tempfile::tempdir().expect("a directory")
+}
+
+/// Returns a file of the output directory.
+fn read(dir: &Path, path: &str) -> String {
+    fs::read_to_string(dir.join("out").join(path)).expect(path)
 }
 
 fn file(dir: &Path, name: &str) -> PathBuf {
@@ -36,15 +73,16 @@ fn load(dir: &Path, name: &str) -> Config {
 }
 
 fn passwords(text: &str) -> BTreeSet<String> {
-    text.split("password: \"").skip(1).map(|rest| rest[..32].to_owned()).collect()
+    let values = text.lines().filter_map(|line| line.trim().strip_prefix("password: "));
+    values.map(|value| value.trim_matches(['"', '\'']).to_owned()).collect()
 }
 
 #[test]
 fn files_are_valid_for_every_kind_of_address() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = temp_dir();
     let hosts = ["no=192.0.2.1", "Db2.example.com", "[2001:db8::3]", "--witness", "192.0.2.4"];
     let steps = init(dir.path(), &[&hosts[..], &["--scope", "007"]].concat()).expect("success");
-    assert!(steps.contains("root@[2001:db8::3]:/etc/surus/") && !steps.contains("Warning"));
+    assert!(steps.contains("pg3/install root@2001:db8::3\n") && !steps.contains("Warning"));
     for name in ["no", "db2", "pg3", "witness4"] {
         let config = load(dir.path(), name);
         assert_eq!((config.scope.as_str(), config.name.as_str()), ("007", name));
@@ -55,7 +93,7 @@ fn files_are_valid_for_every_kind_of_address() {
 
 #[test]
 fn passwords_are_shared_within_a_cluster_and_never_printed() {
-    let [one, other] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let [one, other] = [(); 2].map(|()| temp_dir());
     let hosts = ["a=192.0.2.1", "b=192.0.2.2", "--witness", "w=192.0.2.3"];
     let steps = init(one.path(), &hosts).expect("success");
     init(other.path(), &hosts).expect("success");
@@ -71,7 +109,7 @@ fn passwords_are_shared_within_a_cluster_and_never_printed() {
 
 #[test]
 fn client_networks_replace_the_default() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = temp_dir();
     let steps = init(dir.path(), &["192.0.2.1", "--clients", "198.51.100.7/24"]).expect("success");
     assert!(steps.contains("needs three members"), "{steps}");
     load(dir.path(), "pg1");
@@ -82,7 +120,7 @@ fn client_networks_replace_the_default() {
 
 #[test]
 fn existing_files_are_kept() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = temp_dir();
     init(dir.path(), &["b=192.0.2.2"]).expect("success");
     let before = text(dir.path(), "b");
     let error = init(dir.path(), &["a=192.0.2.1", "b=192.0.2.2"]).expect_err("b exists");
@@ -92,8 +130,8 @@ fn existing_files_are_kept() {
 
 #[test]
 fn invalid_arguments_write_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let cases: [(&[&str], &str); 10] = [
+    let dir = temp_dir();
+    let cases: [(&[&str], &str); 18] = [
         (&["a=192.0.2.1:5432"], "without a port"),
         (&["a=192.0.2.256"], "expected an IP address"),
         (&["a=x\"\nscope: y"], "expected an IP address"),
@@ -104,6 +142,14 @@ fn invalid_arguments_write_nothing() {
         (&["db-1=192.0.2.1", "DB_1=192.0.2.2"], "too similar"),
         (&["a=192.0.2.1", "--scope", ".."], "a name must begin"),
         (&["a=192.0.2.1", "--clients", "all trust"], "expected a network"),
+        (&["a=192.0.2.1", "--haproxy", "a=192.0.2.2"], "too similar"),
+        (&["a=192.0.2.1", "--haproxy", "b=192.0.2.1"], "a and b have the same address"),
+        (&["a=192.0.2.1", "--backup-repo", "backups"], "expected /DIRECTORY"),
+        (&["a=192.0.2.1", "--backup-repo", "gs://bucket"], "expected /DIRECTORY"),
+        (&["a=192.0.2.1", "--backup-repo", "/a\nrepo1-type=s3"], "control character"),
+        (&["a=192.0.2.1", "--backup-repo", "nfs:/a\nOptions=x"], "expected /DIRECTORY"),
+        (&["a=192.0.2.1", "--backup-repo", "s3://bucket"], "AWS_REGION"),
+        (&["a=192.0.2.1", "--backup-repo", "/a", "--scope", "global"], "reserves the name"),
     ];
     for (words, expected) in cases {
         let error = init(dir.path(), words).expect_err("the arguments are invalid");
@@ -119,11 +165,70 @@ fn data_directory_follows_the_distribution_or_the_option() {
     let (deb, rpm) = ("/var/lib/postgresql", "/var/lib/pgsql");
     assert_eq!([home(&[]), home(&[deb]), home(&[rpm]), home(&[deb, rpm])], [deb, deb, rpm, deb]);
 
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = temp_dir();
     let error = init(dir.path(), &["192.0.2.1", "--data-dir", "main"]).expect_err("relative");
     assert!(error.contains("expected an absolute path"), "{error}");
     let data_dir = r#"/srv/a: "b" #c"#;
     init(dir.path(), &["192.0.2.1", "--data-dir", data_dir]).expect("success");
     let postgresql = load(dir.path(), "pg1").postgresql.expect("a server");
     assert_eq!(postgresql.data_dir, Path::new(data_dir));
+}
+
+#[test]
+fn files_of_the_manuals_cluster_are_the_recipes() {
+    let dir = temp_dir();
+    let line = "10.0.0.1 10.0.0.2 10.0.0.3 --pgbouncer --haproxy app=10.0.0.10 \
+                --backup-repo 10.0.0.9:/srv/%n --data-dir /var/lib/postgresql/main";
+    let steps = init(dir.path(), &Vec::from_iter(line.split(' '))).expect("success");
+    assert!(steps.contains("host=10.0.0.10 port=5002 "), "{steps}");
+    let settings = |text: &str| {
+        let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+        Vec::from_iter(lines.map(str::to_owned))
+    };
+    for (path, recipe) in [
+        ("app/etc/haproxy/haproxy.cfg", include_str!("../../../docs/recipes/haproxy.cfg")),
+        ("pg2/etc/pgbackrest.conf", include_str!("../../../docs/recipes/pgbackrest.conf")),
+        ("pg3/etc/pgbouncer/pgbouncer.ini", recipes::PGBOUNCER),
+    ] {
+        assert_eq!(settings(&read(dir.path(), path)), settings(recipe));
+    }
+    assert_eq!(read(dir.path(), "pg1/etc/surus/surus.yml"), text(dir.path(), "pg1"));
+    let config = load(dir.path(), "pg1");
+    assert!(config.pgbouncer.is_some() && text(dir.path(), "pg1").contains("archive-push"));
+    let unit = read(dir.path(), "pg1/etc/systemd/system/var-lib-pgbackrest.mount");
+    assert!(unit.contains("What=10.0.0.9:/srv/%%n\n"), "{unit}");
+    assert!(read(dir.path(), "pg1/install").contains("surus-verify.timer"));
+}
+
+/// HAProxy accepts the option on a `default-server` line, but ignores it.
+#[test]
+fn haproxy_limits_the_wait_for_each_replica_and_lists_no_witness() {
+    let dir = temp_dir();
+    let hosts = ["a=192.0.2.1", "b=2001:db8::2", "--witness", "w=192.0.2.3"];
+    let options = ["--haproxy", "a=192.0.2.1", "--backup-repo", "/srv/it's $(id)"];
+    init(dir.path(), &[&hosts[..], &options].concat()).expect("success");
+    let text = read(dir.path(), "a/etc/haproxy/haproxy.cfg");
+    assert!(text.contains("server b [2001:db8::2]:5432 tcp-ut 2m\n"), "{text}");
+    assert!(!text.contains("server w ") && !text.contains("listen poolers"), "{text}");
+    let script = read(dir.path(), "a/install");
+    assert!(script.contains(r"require_access -w '/srv/it'\''s $(id)'"), "{script}");
+    assert!(script.contains("surus-backup.timer") && !script.contains("surus-verify.timer"));
+    assert!(!read(dir.path(), "w/install").contains("pgbackrest"));
+}
+
+#[test]
+fn bucket_key_is_written_only_to_a_private_file() {
+    let dir = temp_dir();
+    let variables = [&BUCKET_VARIABLES[..], &[("AWS_ENDPOINT_URL", "https://s3.test:9000")]];
+    let words = ["a=192.0.2.1", "--scope", "shop", "--backup-repo", "s3://bucket/db/"];
+    let steps = init_with(dir.path(), &words, &variables.concat(), &Value::Null).expect("success");
+    let conf = read(dir.path(), "a/etc/pgbackrest.conf");
+    for line in ["repo1-path=/db", "repo1-s3-endpoint=s3.test:9000", "[shop]"] {
+        assert!(conf.lines().any(|it| it == line), "{conf}");
+    }
+    assert!(conf.contains("repo1-s3-key-secret=s3cr#t=/+\n"), "{conf}");
+    let script = read(dir.path(), "a/install");
+    assert!(script.contains("put root postgres 640 /etc/pgbackrest.conf"), "{script}");
+    assert!(!(steps + &script).contains("s3cr"));
+    assert!(!text(dir.path(), "a").contains("--stanza=main"));
 }
