@@ -8,7 +8,7 @@ from debian import TARGET, TOOLS, install_tools, output
 
 SUITE = "trixie"
 # The hosts have no route to a Debian mirror, so the tree contains what the manual installs.
-PACKAGES = "systemd-sysv dbus sudo iproute2 procps curl cron postgresql pgbackrest"
+PACKAGES = "systemd-sysv dbus sudo iproute2 procps curl postgresql pgbackrest"
 # Both hooks run outside the new tree, whose path is $1.
 PREPARE = """
 mkdir -p "$1/etc/postgresql-common/createcluster.d"

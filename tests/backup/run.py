@@ -26,6 +26,7 @@ from lab import DATABASE_HOSTS, Host, Lab, wait_until
 
 PAGE = (ROOT / "docs/backup.md").read_text()
 CONFIG = "/etc/surus/surus.yml"
+NODE_RECIPE = (ROOT / "docs/recipes/pgbackrest-node.yml").read_text()
 # With this retention, any expiry removes all backups but the newest.
 SHORT_RETENTION = "PGBACKREST_REPO1_RETENTION_FULL_TYPE=count PGBACKREST_REPO1_RETENTION_FULL=1"
 START = time.monotonic()
@@ -112,12 +113,10 @@ class Cluster(Lab):
         return {backup["label"] for backup in stanza["backup"]}
 
     def run_schedule(self) -> None:
-        """Runs every scheduled job on every host, with a retention under which an expiry shows."""
-        jobs = [line.split(maxsplit=6)[6] for line in self.members[0].run("cat /etc/cron.d/pgbackrest").splitlines()]
+        """Runs the daily job on every host, with a retention under which an expiry shows."""
         before = self.backups()
-        for job in jobs:
-            for host in self.members:
-                host.attempt(f"cd / && sudo -u postgres env {SHORT_RETENTION} sh -c {shlex.quote(job)}")
+        for host in self.members:
+            host.run(f"cd / && sudo -u postgres env {SHORT_RETENTION} surus pgbackrest daily")
         assert self.backups() - before, "the schedule took no backup"
 
     def restore(self, target: str, succeeds: bool = True) -> str:
@@ -145,32 +144,36 @@ class Cluster(Lab):
 
 
 def use_repository(host: Host) -> None:
-    postgresql, key, restore = blocks("Let Surus use the repository")[0].partition("\nrestore:")
+    postgresql, key, restore = NODE_RECIPE.partition("\nrestore:")
     edit_config(host, r"^postgresql:$", f"{key}{restore}{postgresql}")
 
 
 def set_up(cluster: Cluster) -> None:
     step("Set up pgBackRest")
-    install, _, archive, create, restart, back_up, info, schedule = blocks("Set up pgBackRest")
+    install, _, archive, restart, jobs = blocks("Set up pgBackRest")
+    first, *_, last = cluster.members
     for host in cluster.members:
         follow(host, install)
-        host.run("sudo install -d -o postgres /srv/shared/repository")
-        host.run("sudo mount --bind /srv/shared/repository /var/lib/pgbackrest")
-    first = cluster.members[0]
+        use_repository(host)
+    first.run("sudo install -d -o postgres /srv/shared/repository")
+    mount = "sudo mount --bind /srv/shared/repository /var/lib/pgbackrest"
+    for host in cluster.members[:-1]:
+        host.run(mount)
     follow(first, archive)
-    follow(cluster.primary(), create)
     wait_until("the restart is pending", lambda: first.run("sudo surus ctl list -f tsv").count("archive_mode") == 3)
     follow(first, restart)
-    follow(cluster.primary(), back_up)
     for host in cluster.members:
-        assert "full backup:" in follow(host, info)
-        # The test runs the jobs itself.
-        host.run("sudo systemctl stop cron && sudo tee /etc/cron.d/pgbackrest", stdin=schedule)
+        follow(host, jobs)
+        # The test runs the daily job itself.
+        host.run("sudo systemctl disable --now surus-backup.timer")
 
-    step("Let Surus use the repository")
-    for host in cluster.members:
-        use_repository(host)
-    follow(first, "sudo surus ctl reload main --force")
+    step("The first backup waits for a host that lacks the repository")
+    primary, log = cluster.primary(), "sudo journalctl --unit=surus-first-backup"
+    wait_until("the job waits", lambda: "to write to this repository" in primary.run(log))
+    assert primary.run("sudo ls /var/lib/pgbackrest") == "surus-hosts"
+    last.run(mount)
+    wait_until("all see a backup", lambda: all("sees a backup" in host.run(log) for host in cluster.members), 300)
+    assert len(cluster.backups()) == 1
 
 
 def drill(cluster: Cluster) -> None:
@@ -238,6 +241,7 @@ def restore_without_replica(cluster: Cluster) -> None:
 def expire(cluster: Cluster) -> None:
     step("Expire the backups")
     backups = cluster.backups()
+    cluster.primary().run("sudo -iu postgres pgbackrest --stanza=main --type=full backup")
     cluster.run_schedule()
     assert not backups & cluster.backups(), "the schedule expires no backup"
 

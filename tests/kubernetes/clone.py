@@ -39,7 +39,7 @@ def example(page, title, bucket):
     """Returns the YAML block of a section, with the paths in the `bucket`."""
     section = (ROOT / "docs" / page).read_text().partition(f"\n## {title}\n")[2]
     text = re.findall(r"```yaml\n(.*?)```", section, re.DOTALL)[0]
-    return yaml.safe_load(text.replace("/mnt/origin", "/db/main").replace("/db/", f"{bucket}/"))
+    return yaml.safe_load(text.replace("/db/", f"{bucket}/"))
 
 
 def render(name, backup, replicas=1):
@@ -180,7 +180,9 @@ def clone_on_host(lab):
     files = render("test", {"options": {"repo1-path": f"{lab}/db/test"}})
     result = helm("template", "test", "--show-only=templates/configmap.yaml", values=IMAGE | {"replicas": 1})
     file = yaml.safe_load(yaml.safe_load(result.stdout)["data"]["surus.yml"])
-    file["bootstrap"] |= example("backup.md", "Clone a cluster", lab / "db")["bootstrap"]
+    command = f"pgbackrest --stanza=main --repo1-path={lab}/db/main restore"
+    method = {"command": command, "keep_existing_recovery_conf": True, "no_params": True}
+    file["bootstrap"] |= {"method": "pgbackrest", "pgbackrest": method}
     (primary,) = start(lab, files | {"surus.yml": yaml.dump(file)}, 5)
     use_clone([primary], lab / "db/main")
     assert primary.sql("SHOW archive_mode") == "off"

@@ -7,7 +7,7 @@ from hosts import Host, Lab, wait_until
 from pages import DOCS, Command, Manual
 
 PAGE = "backup.md"
-RECIPE = (DOCS / "recipes/pgbackrest.conf").read_text()
+RECIPES = DOCS / "recipes"
 
 
 def show_when_accepted(command: Command, host: Host, *patterns: str) -> None:
@@ -16,29 +16,26 @@ def show_when_accepted(command: Command, host: Host, *patterns: str) -> None:
     command.show(host, *patterns)
 
 
-def use_repository(manual: Manual, host: Host) -> None:
+def use_repository(host: Host) -> None:
     """A directory that all hosts share stands in for the NFS server."""
-    host.run("cat >/etc/pgbackrest.conf", stdin=RECIPE)
+    host.run("cat >/etc/pgbackrest.conf", stdin=(RECIPES / "pgbackrest.conf").read_text())
     host.run("install -d -o postgres repository && mount --bind repository /var/lib/pgbackrest")
-    postgresql, key, restore = manual.block(PAGE, "on_cutover").partition("\nrestore:")
+    postgresql, key, restore = (RECIPES / "pgbackrest-node.yml").read_text().partition("\nrestore:")
     host.edit_config("^postgresql:$", f"{key}{restore}{postgresql}")
 
 
 def take_first_backup(manual: Manual, pg1: Host, pg2: Host) -> None:
-    heading = "Set up pgBackRest"
-    pg1.run(manual.block(PAGE, "archive.yml"))
-    pg1.run(manual.command(PAGE, heading, "stanza-create").text)
+    pg1.run("surus ctl edit-config --apply - --force", stdin=(RECIPES / "pgbackrest-archive.yml").read_text())
+    pg1.run("sudo -iu postgres pgbackrest --stanza=main stanza-create")
     wait_until("the restart is pending", lambda: all(row.get("Pending restart") for row in members(pg1).values()))
     manual.command("maintenance.md", "Restart PostgreSQL", "--rolling").show(pg1, "^Plan", "^Success")
     make_primary(pg2)
-    pg2.run(manual.command(PAGE, heading, "backup").text)
+    pg2.run("sudo -iu postgres surus pgbackrest first")
 
 
-def clone(manual: Manual, lab: Lab) -> None:
-    (t1,) = lab.add_cluster("surus init --scope test t1=10.0.2.1")
-    t1.run("cat >/etc/pgbackrest.conf", stdin=RECIPE.replace("postgresql/main", "postgresql/test"))
-    t1.run("mkdir /mnt/origin && mount --bind -o ro repository /mnt/origin")
-    t1.edit_config("^bootstrap:\n", manual.block(PAGE, "/mnt/origin"))
+def clone(manual: Manual, lab: Lab, pg1: Host) -> None:
+    (t1,) = lab.add_cluster(manual.command("clones.md", "Create a clone", "surus init").text, on=pg1)
+    t1.run("mount --bind -o ro repository /var/lib/pgbackrest")
     t1.start()
     t1.wait("leader")
     log = manual.command("flows.md", "Bootstrap from a backup", "journalctl")
@@ -61,10 +58,10 @@ def restore(manual: Manual, pg1: Host, pg2: Host) -> None:
 def run(manual: Manual, lab: Lab) -> None:
     pg1, pg2, _ = hosts = lab.add_cluster(manual.command("first-cluster.md", "Create the cluster", "init").text)
     for host in hosts:
-        use_repository(manual, host)
+        use_repository(host)
     start_cluster(hosts)
     take_first_backup(manual, pg1, pg2)
-    clone(manual, lab)
+    clone(manual, lab, pg1)
     show_when_accepted(manual.command(PAGE, "Test the backups", "--verify"), pg1, "^Plan", "^Success")
     pg1.wait("streaming=2")
     restore(manual, pg1, pg2)

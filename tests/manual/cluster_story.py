@@ -2,7 +2,6 @@
 
 import json
 import re
-import textwrap
 
 from excerpt import TABLE, Heading
 from hosts import CONFIG, Host, Lab, wait_until
@@ -129,24 +128,14 @@ def add_member_with_failing_method(manual: Manual, lab: Lab, pg1: Host) -> None:
     wait_until("pg4 is removed", lambda: pg1.attempt("surus ctl members remove pg4 --force").returncode == 0)
 
 
-def with_rules(example: str, host: Host) -> str:
-    """Puts the generated rules of `pg_hba` where an example says to keep them."""
-    rules = textwrap.dedent(host.read_config(r"pg_hba:\n((?: +- .*\n)+)"))
-    return re.sub(r"( *)# Keep the \w+ rules.\n", lambda found: textwrap.indent(rules, found[1]), example)
-
-
 def set_up_standby_cluster(manual: Manual, lab: Lab, pg1: Host) -> Host:
     """Returns the standby leader."""
-    page = "standby-cluster.md"
-    pg1.run("surus ctl edit-config --apply - --force", stdin=with_rules(manual.block(page, "site_b: {"), pg1))
-    site = lab.add_cluster(manual.block(page, "surus init"))
-    logins = r"^    superuser:.*\n.*\n.*\n"
-    for host in site:
-        host.edit_config(logins, pg1.read_config(logins))
-        settings = with_rules(manual.block(page, "site_a: {"), host).partition("dcs:\n")[2]
-        host.edit_config(r"^    postgresql:\n(?: .*\n)*", settings)
+    page, heading = "standby-cluster.md", "Set up a standby cluster"
+    pg1.run(manual.command(page, heading, "show-config").text)
+    site = lab.add_cluster(manual.command(page, heading, "surus init").text, on=pg1)
+    pg1.run(manual.command(page, heading, "change.yml").text)
     start_cluster(site)
-    manual.report(manual.command(page, "Set up a standby cluster", "ctl list"), site[0], TABLE)
+    manual.report(manual.command(page, heading, "ctl list"), site[0], TABLE)
     log = manual.command("flows.md", "Standby cluster", "journalctl")
     manual.report(log, site[0], "creates the", "building this", "cluster initialized", "INFO: streaming", "the lock$")
     return site[0]

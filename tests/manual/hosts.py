@@ -178,10 +178,14 @@ class Lab:
         self.hosts.append(Host(self, name, address))
         return self.hosts[-1]
 
-    def add_cluster(self, init_command: str) -> list[Host]:
-        """Boots the hosts that a `surus init` command names, and installs the files that it generates."""
-        hosts = [self.add_host(name, address) for name, address in re.findall(r"(\w+)=([\d.]+)", init_command)]
-        hosts[0].run(init_command)
+    def add_cluster(self, init_command: str, on: Host | None = None) -> list[Host]:
+        """Boots the members that a `surus init` command names, and installs their files in /etc/surus.
+
+        The command runs `on` a host, by default the first new one. The generated script would need systemd.
+        """
+        members = re.findall(r"(?<!--haproxy) (\w+)=([\d.]+)", init_command)
+        hosts = [self.add_host(name, address) for name, address in members]
+        (on or hosts[0]).run(init_command)
         for host in hosts:
-            host.run(f"install -g postgres -m 640 */{host.name}/surus.yml /etc/surus/")
+            host.run(f"install -g postgres -m 640 */{host.name}/etc/surus/* /etc/surus/")
         return hosts

@@ -12,7 +12,9 @@ from hosts import TIMEOUT_S, Host
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
 # A command, and the lines up to the next command or the end of the block.
-COMMAND = re.compile(r"^(?P<indent> *)\w*\$ (?P<text>.*)\n(?P<output>(?:(?! *(?:\w*\$ |```)).*\n)*)", re.MULTILINE)
+COMMAND = re.compile(
+    r"^(?P<indent> *)\w*\$ (?P<text>(?:.*\\\n)*.*)\n(?P<output>(?:(?! *(?:\w*\$ |```)).*\n)*)", re.MULTILINE
+)
 
 
 @dataclass(eq=False)

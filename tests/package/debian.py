@@ -13,7 +13,7 @@ TARGET = (ROOT / os.environ.get("CARGO_TARGET_DIR", "target")).resolve()
 # What a minimal server has before its administrator first logs in.
 INSTALLED = "systemd-sysv dbus sudo openssh-server iproute2 procps less curl"
 # What `apt install` can add on a host. The hosts have no route to a Debian mirror.
-INSTALLABLE = "postgresql haproxy pgbackrest patroni man-db bash-completion nano rpm"
+INSTALLABLE = "postgresql haproxy pgbackrest pgbouncer patroni man-db bash-completion nano rpm"
 TOOLS = {
     "mmdebstrap": "mmdebstrap",
     "apt-ftparchive": "apt-utils",

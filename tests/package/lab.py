@@ -2,8 +2,8 @@
 """Boots bare Debian hosts with systemd-nspawn, on a private network without a route out. Needs root.
 
 The hosts are pg1, pg2, pg3 (10.0.0.1 to 10.0.0.3) and app (10.0.0.10). Commands run as the user admin, who can use
-sudo, and ssh to every host as admin or root. `apt install` offers PostgreSQL, HAProxy and pgBackRest. The directory
-/srv/shared is the same on all hosts, like a network file system.
+sudo, and ssh to every host as admin or root. `apt install` offers PostgreSQL, HAProxy, PgBouncer and pgBackRest. The
+directory /srv/shared is the same on all hosts, like a network file system.
 """
 
 import argparse

@@ -13,6 +13,14 @@ class Command:
     text: str
 
 
+def of_section(page: Path, title: str) -> list[Command]:
+    """Returns the commands of one section. A backslash continues a command on the next line."""
+    section = page.read_text().partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+    lines = re.findall(r"^(\w+)\$ ((?:.*\\\n)*.*)$", section, re.MULTILINE)
+    assert lines, f"{page}: the section {title!r} has no command"
+    return [Command(title, where, text) for where, text in lines]
+
+
 def commands(page: Path) -> list[Command]:
     """Returns the page's commands in order. A line of a block that has no prompt is output."""
     found: list[Command] = []

@@ -2,7 +2,8 @@
 """Tests the packages on bare hosts (see lab.py). Needs root and Debian, and installs the tools that it needs.
 
 Runs docs/first-cluster.md, docs/common-tasks.md and the HAProxy recipe as they are written, then updates and reboots
-the hosts, and removes and purges the .deb. Also installs the tarball and the .rpm, and runs the container recipe.
+the hosts, and removes and purges the .deb. Also installs the tarball and the .rpm, runs the guides of production.py,
+and runs the container recipe.
 """
 
 import argparse
@@ -22,6 +23,7 @@ from pathlib import Path
 import container
 import formats
 import page
+import production
 import routines
 import tasks
 from debian import ROOT, TARGET, install_tools, output
@@ -137,8 +139,8 @@ def check_not_started(cluster: Cluster) -> None:
 def test_first_cluster(cluster: Cluster) -> None:
     commands = page.commands(ROOT / "docs/first-cluster.md")
     creation = [command for command in commands if command.section == "Create the cluster"]
-    programs = {re.sub(r"^(?:sudo )?(surus \S+|\S+).*", r"\1", command.text) for command in creation}
-    assert len(programs) <= 5, f"creating a cluster takes more than five different commands: {programs}"
+    programs = {re.sub(r"^(?:sudo |main/\w+/)?(surus \S+|\S+).*", r"\1", command.text) for command in creation}
+    assert len(programs) <= 4, f"creating a cluster takes more than four different commands: {programs}"
     sections = list(dict.fromkeys(command.section for command in commands))
     assert {"Create the cluster", "Add HAProxy", "Switch over", "Test a failover"} <= set(sections), sections
     for section in sections:
@@ -279,7 +281,7 @@ def test_stop(cluster: Cluster) -> None:
 def test_purge(cluster: Cluster, package: Path) -> None:
     step("Remove, purge and install again")
     host = cluster.primary()
-    host.run("sudo systemctl enable --now surus-verify.timer && sudo apt remove -y surus")
+    host.run("sudo systemctl enable --now surus-backup.timer surus-verify.timer && sudo apt remove -y surus")
     assert host.run("systemctl list-units --no-legend --state=active,failed 'surus*'") == ""
     assert host.attempt("pgrep --list-full --uid postgres").stdout == "", "processes survived the removal"
     control = host.run(f"sudo /usr/lib/postgresql/*/bin/pg_controldata {DATA_DIR}")
@@ -370,7 +372,7 @@ def main() -> None:
     source = parser.add_mutually_exclusive_group()
     source.add_argument("--binary", type=Path, metavar="FILE", help="the program to package (default: a debug build)")
     source.add_argument("--release", action="store_true", help="test target/dist and `cargo install --git` (slow)")
-    parser.add_argument("--only", choices=["hosts", "containers"], help="run only this half of the test")
+    parser.add_argument("--only", choices=["hosts", "production", "containers"], help="run only this part of the test")
     parser.add_argument("--keep", action="store_true", help="leave the hosts in target/package-test running")
     arguments = parser.parse_args()
     if os.geteuid() != 0:
@@ -388,9 +390,11 @@ def main() -> None:
         files = build_packages(*([] if arguments.release else ["--binary", str(binary), "--output", directory]))
         upgrades = build_packages("--binary", binary, "--revision", "2", "--output", directory)
         subprocess.run(["lintian", "--allow-root", "--fail-on", "error", files[".deb"]], check=True)
-        if arguments.only != "containers":
+        if arguments.only in (None, "hosts"):
             test_hosts(files, upgrades, arguments.keep)
-        if arguments.only != "hosts":
+        if arguments.only in (None, "production"):
+            production.test(files[".deb"], step, arguments.keep)
+        if arguments.only in (None, "containers"):
             step("Containers")
             container.test(files[".deb"])
     if arguments.release:

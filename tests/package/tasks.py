@@ -20,9 +20,7 @@ def settings(title: str) -> list[str]:
 
 
 def commands(title: str) -> list[page.Command]:
-    lines = re.findall(r"^(\w+)\$ (.*)$", section(title), re.MULTILINE)
-    assert lines, f"the section {title!r} has no command"
-    return [page.Command(title, where, text) for where, text in lines]
+    return page.of_section(ROOT / "docs/common-tasks.md", title)
 
 
 def wait_for(host: Host, sql: str, expected: str) -> None:

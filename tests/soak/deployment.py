@@ -18,7 +18,9 @@ RECIPES = "/usr/share/doc/surus/recipes"
 INSTALL = f"""
 set -e
 install /srv/shared/surus /usr/bin/surus
-install -m 644 /srv/shared/surus.service /etc/systemd/system
+install -m 644 /srv/shared/units/* /etc/systemd/system
+# The test runs the jobs itself.
+sed -i 's/^OnCalendar=.*/OnCalendar=2099-01-01/' /etc/systemd/system/surus*.timer
 install -D -m 644 -t {RECIPES} /srv/shared/recipes/*.*
 install -d -o root -g postgres -m 2750 /etc/surus
 """
@@ -35,7 +37,9 @@ def create_lab(lab: Lab, binary: Path) -> None:
     lab.create(root.tree(suite(), f"{root.PACKAGES} haproxy pgbouncer"))
     shared = lab.directory / "shared"
     shutil.copy(binary, shared / "surus")
-    shutil.copy(ROOT / "docs/surus.service", shared)
+    (shared / "units").mkdir()
+    for unit in [*ROOT.glob("docs/*.service"), *ROOT.glob("docs/*.timer")]:
+        shutil.copy(unit, shared / "units")
     shutil.copytree(ROOT / "docs/recipes", shared / "recipes")
 
 
@@ -85,9 +89,8 @@ class Deployment(backup.Cluster):
 
         backup.set_up(self)
         for host in self.members:
-            # After a reboot, the repository must be mounted again, and cron must not start a second backup.
+            # After a reboot, the repository must be mounted again.
             host.run("sudo tee --append /etc/fstab", stdin="/srv/shared/repository /var/lib/pgbackrest none bind 0 0\n")
-            host.run("sudo systemctl disable cron")
 
         backup.step("Set up PgBouncer and HAProxy")
         self.set_up_pgbouncer()
@@ -97,7 +100,7 @@ class Deployment(backup.Cluster):
     def set_up_pgbouncer(self) -> None:
         page = (ROOT / "docs/pgbouncer.md").read_text()
         create_file = "\n".join(re.findall(r"^ {7}(sudo .*)$", page, re.MULTILINE))
-        (section,) = backup.blocks("Setup", page.partition("With `so_reuseport`")[0])
+        section = (ROOT / "docs/recipes/pgbouncer-node.yml").read_text()
         for host in self.members:
             backup.follow(host, create_file)
             host.run(f"sudo cp {RECIPES}/pgbouncer.ini /etc/pgbouncer/pgbouncer.ini")

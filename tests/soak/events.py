@@ -5,7 +5,6 @@ import enum
 import itertools
 import random
 import re
-import shlex
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
@@ -107,11 +106,9 @@ def connection_storm(deployment: Deployment) -> None:
 
 
 def back_up(deployment: Deployment) -> None:
-    """Runs one of the scheduled backup jobs on every host, as cron does."""
-    schedule = deployment.members[0].run("cat /etc/cron.d/pgbackrest").splitlines()
-    job = random.choice([line.split(maxsplit=6)[6] for line in schedule if " backup " in line])
+    """Runs the daily backup job on every host, as its timer does."""
     before = deployment.backups()
-    outputs = [host.attempt(f"cd / && sudo -u postgres sh -c {shlex.quote(job)}").stdout for host in deployment.members]
+    outputs = [host.run("cd / && sudo -u postgres surus pgbackrest daily") for host in deployment.members]
     added = deployment.backups() - before
     assert len(added) == 1, f"the job took {len(added)} backups: {outputs}"
     print(f"New backup: {added.pop()}")

@@ -5,18 +5,19 @@ import itertools
 import json
 import random
 import re
-import shlex
 import shutil
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 
+import page
 import run as backup
+from debian import ROOT
 from deployment import install
 from events import disconnected
 from lab import Host
 from ledger import Ledger
-from run import CONFIG, edit_config, follow, step
+from run import CONFIG, follow, step
 from sites import ARCHIVE, MEMBERS, PATIENCE_S, STANDBY, Site, Sites, commands, install_pgbackrest, psql, wait_for
 
 DEMOTE, PROMOTE = commands(STANDBY, "Hand over to the other site")
@@ -70,11 +71,10 @@ def recycle_wal(site: Site) -> None:
 
 
 def run_backup_job(sites: Sites) -> None:
-    """Runs the daily job on every running host that has it, as cron does. Only one host may take a backup."""
-    before, outputs = sites.backups(), []
-    for host in filter(Host.init_pid, sites.members):
-        for job in re.findall(r" postgres (.*=diff .*)", host.attempt("cat /etc/cron.d/pgbackrest").stdout):
-            outputs.append(host.attempt(f"cd / && sudo -u postgres sh -c {shlex.quote(job)}").stdout)
+    """Runs the daily job on every running host whose timer is enabled. Only one host may take a backup."""
+    before = sites.backups()
+    job = "cd / && systemctl is-enabled surus-backup.timer && sudo -u postgres surus pgbackrest daily"
+    outputs = [host.attempt(job).stdout for host in filter(Host.init_pid, sites.members)]
     assert len(sites.backups()) == len(before) + 1, f"the job did not take exactly one backup: {outputs}"
     sites.a.leader().run("sudo test -e /var/lib/surus/raft/postgresql/last-backup")
 
@@ -164,20 +164,17 @@ def shut_down(host: Host) -> None:
     assert not pending, f"{host.name} has shut down without archiving {pending}"
 
 
-def add_member(site: Site, host: Host) -> None:
+def add_member(sites: Sites, site: Site, host: Host, lost: Host) -> None:
     shutil.rmtree(host.directory, ignore_errors=True)
     install(host)
     install_pgbackrest(host)
-    model = site.any_host()
-    text = model.run(f"sudo cat {CONFIG}").partition("\nbootstrap:")[0]
-    text = text.replace(f'"{model.name}"', f'"{host.name}"').replace(f"{model.address}:", f"{host.address}:")
-    host.run(f"sudo install -m 640 /dev/stdin {CONFIG}", stdin=text)
+    output = "/srv/shared/join"
+    init = f"sudo surus init --join {CONFIG} --replace {lost.name} {host.name}={host.address} --output {output}"
+    follow(site.any_host(), f"sudo rm -rf {output}\n{init}")
+    for each in (sites.a, sites.b):
+        sites.follow(each, f"sudo surus ctl edit-config --apply {output}/change.yml --force")
     site.members.append(host)
-    for member in site.members:
-        partners = [f"{other.address}:2380" for other in site.members if other is not member]
-        edit_config(member, "partner_addrs: .*", f"partner_addrs: {json.dumps(partners)}")
-    for command in commands(MEMBERS, "Add a member"):
-        follow(host, command.replace("streaming=3", "streaming=2"))
+    follow(host, f"sudo {output}/{host.name}/install\nsudo surus ctl wait streaming=2 --timeout {PATIENCE_S}")
 
 
 def replace_host(sites: Sites, ledger: Ledger, site: Site) -> None:
@@ -188,8 +185,8 @@ def replace_host(sites: Sites, ledger: Ledger, site: Site) -> None:
     site.members.remove(lost)
     site.spare = lost
     wait_for(f"{lost.name} is missed", lambda: (lost.name, "streaming") not in site.states())
-    add_member(site, new)
-    (replace,) = commands(MEMBERS, "Replace a lost member")
+    add_member(sites, site, new, lost)
+    replace = page.of_section(ROOT / "docs/members.md", "Replace a lost member")[-1].text
     sites.follow(site, replace.replace("pg3 --with pg4", f"{lost.name} --with {new.name}"))
     shutil.rmtree(lost.directory)
     sites.wait_until_healthy()

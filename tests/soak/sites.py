@@ -3,18 +3,18 @@
 import json
 import re
 import shlex
-import textwrap
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import page
 import run as backup
 from debian import ROOT, TARGET
 from deployment import PASSWORD, create_lab, install
 from lab import Host, Lab
-from run import CONFIG, edit_config, follow, step
+from run import follow, step
 
 # The fourth address of each site is for a replacement.
 ADDRESSES = {
@@ -24,13 +24,13 @@ ADDRESSES = {
 }
 STANDBY = (ROOT / "docs/standby-cluster.md").read_text()
 MEMBERS = (ROOT / "docs/members.md").read_text()
-INSTALL, MOUNT, ARCHIVE, CREATE_STANZA, RESTART, BACK_UP, INFO, SCHEDULE = backup.blocks("Set up pgBackRest")
+INSTALL, MOUNT, ARCHIVE, _, _ = backup.blocks("Set up pgBackRest")
 PATIENCE_S = 240
 
 
-def commands(page: str, title: str) -> list[str]:
+def commands(text: str, title: str) -> list[str]:
     """Returns the commands of a section that begin with `sudo`, from both its code blocks and its text."""
-    section = page.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
+    section = text.partition(f"\n## {title}\n")[2].partition("\n## ")[0]
     return re.findall(r"(?:`|^ *(?:\$ )?)(sudo [^`\n]*)", section, re.MULTILINE)
 
 
@@ -48,19 +48,12 @@ def psql(statement: str) -> str:
     return f"cd / && sudo -u postgres /usr/lib/postgresql/*/bin/psql -XAtqc {shlex.quote(statement)}"
 
 
-def read_config(host: Host, pattern: str) -> str:
-    (found,) = re.findall(pattern, host.run(f"sudo cat {CONFIG}") + "\n", re.MULTILINE)
-    return str(found)
-
-
 def install_pgbackrest(host: Host) -> None:
-    """Does steps 1, 2 and 8 of the set-up. A bind mount with the manual's options stands in for NFS."""
+    """Does steps 1 and 2 of the set-up. A bind mount with the manual's options stands in for NFS."""
     mount = re.sub(r"10\.0\.0\.9:\S+ (\S+) nfs ", r"/srv/shared/repository \1 none bind,", MOUNT)
     host.run("sudo install -d -o postgres /srv/shared/repository")
     # The Debian tree already has the packages.
     host.run("set -e\n" + re.sub(r"sudo apt .*\n", "", INSTALL + mount))
-    # The test runs the jobs itself.
-    host.run("sudo systemctl disable --now cron && sudo tee /etc/cron.d/pgbackrest", stdin=SCHEDULE)
 
 
 @dataclass(eq=False)
@@ -99,8 +92,9 @@ class Site:
         return any(host.run(psql("SELECT pg_is_in_recovery()")) == "f" for host in self.members)
 
     def start(self) -> None:
+        """Installs the files that `surus init` has written to the shared directory."""
         for host in self.members:
-            host.run("sudo systemctl enable --now surus")
+            host.run(f"sudo /srv/shared/{self.scope}/{host.name}/install")
         self.any_host().run(f"sudo surus ctl wait leader streaming=2 --timeout {PATIENCE_S}")
 
 
@@ -110,7 +104,7 @@ class Sites(Lab):
     def __init__(self) -> None:
         super().__init__(TARGET / "soak-sites", ADDRESSES)
         *hosts, self.app = self.hosts.values()
-        self.a = Site("main", "site_a", hosts[:3], hosts[3])
+        self.a = Site("main", "main", hosts[:3], hosts[3])
         self.b = Site("site-b", "site_b", hosts[4:7], hosts[7])
 
     @property
@@ -125,8 +119,8 @@ class Sites(Lab):
         values = {
             "10.0.0.1,10.0.0.2,10.0.0.3": self.a.addresses,
             "10.0.1.1,10.0.1.2,10.0.1.3": self.b.addresses,
-            "site_a": self.a.slot,
-            "site_b": self.b.slot,
+            "slot-name main": f"slot-name {self.a.slot}",
+            "slot-name site_b": f"slot-name {self.b.slot}",
         }
         command = re.sub("|".join(map(re.escape, values)), lambda found: values[found[0]], command)
         return command.replace("surus ctl ", "surus ctl --strict ")
@@ -141,53 +135,21 @@ class Sites(Lab):
             install(host)
             install_pgbackrest(host)
         nodes = " ".join(f"{host.name}={host.address}" for host in self.a.members)
-        self.generate_files(self.a, f"surus init {nodes}")
+        self.app.run(f"cd /srv/shared && sudo surus init {nodes} --backup-repo /var/lib/pgbackrest")
         self.a.start()
         self.a.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
         self.a.sql("CREATE TABLE ledger (number int PRIMARY KEY); GRANT ALL ON ledger TO app")
-        self.set_up_backups(self.a)
+        wait_for("site A has a backup", self.backups)
         step("Create site B")
-        self.set_up_standby_cluster()
-        self.set_up_backups(self.b)
-
-    def generate_files(self, site: Site, init: str) -> None:
-        self.app.run(f"cd /srv/shared && sudo {init}")
-        for host in site.members:
-            host.run(f"sudo install -m 640 /srv/shared/{site.scope}/{host.name}/surus.yml /etc/surus/")
-
-    def set_up_standby_cluster(self) -> None:
-        def with_rules(example: str, host: Host) -> str:
-            rules = textwrap.dedent(read_config(host, r"pg_hba:\n((?: +- .*\n)+)"))
-            return re.sub(r"( *)# Keep the \w+ rules.\n", lambda found: textwrap.indent(rules, found[1]), example)
-
-        change, init, bootstrap, _ = backup.blocks("Set up a standby cluster", STANDBY)
-        source = self.a.any_host()
-        source.run("cat >change.yml", stdin=with_rules(change, source))
-        self.follow(self.a, "sudo surus ctl edit-config --apply change.yml --force")
-        self.generate_files(self.b, init)
-        bootstrap = re.sub("# Add the rules.*", f"- host all app {self.app.address}/32 scram-sha-256", bootstrap)
-        logins = r"^    superuser:.*\n.*\n.*\n"
-        for host in self.b.members:
-            edit_config(host, logins, read_config(source, logins))
-            edit_config(host, r"^    postgresql:\n(?: .*\n)*", with_rules(bootstrap, host).partition("dcs:\n")[2])
+        _, save, init, change, *_ = page.of_section(ROOT / "docs/standby-cluster.md", "Set up a standby cluster")
+        script = f"{save.text}\n{init.text} --clients {self.app.address} --output /srv/shared/site-b"
+        follow(self.a.any_host(), script)
+        self.follow(self.a, f"cd /srv/shared\n{change.text}")
         self.b.start()
-
-    def set_up_backups(self, site: Site) -> None:
-        self.follow(site, ARCHIVE)
-        if site is self.a:
-            follow(site.leader(), CREATE_STANZA)
-        wait_for("the restart is pending", lambda: sum("pending_restart" in row for row in site.rows()) == 3)
-        self.follow(site, RESTART)
-        if site is self.a:
-            follow(site.leader(), BACK_UP)
-        for host in site.members:
-            assert "full backup:" in host.run(INFO)
-            backup.use_repository(host)
-        self.follow(site, f"sudo surus ctl reload {site.scope} --force")
 
     def backups(self) -> list[str]:
         """Returns the labels, oldest first."""
-        (stanza,) = json.loads(self.app.run(f"{INFO} --output=json"))
+        (stanza,) = json.loads(self.app.run("sudo -iu postgres pgbackrest --stanza=main --output=json info"))
         return [entry["label"] for entry in stanza["backup"]]
 
     def archived_timelines(self) -> set[str]:

@@ -3,7 +3,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::aged::{Aged, assert_built_by, assert_restores, ctl, wait_streaming};
+use super::aged::{Aged, assert_built_by, assert_restores, wait_streaming};
 use super::manual::{adapt, block, page, text};
 use super::origin::tool;
 use crate::admin::scripts::plain_script;
@@ -60,13 +60,11 @@ fn standby_clusters_are_built_and_adopted() {
     aged.start();
     aged.create_table();
     aged.age();
-    let builders: [fn(&Aged) -> Cluster; 2] = [plan_from_recipe, plan_from_page];
-    for plan in builders {
-        let mut site = plan(&aged);
-        site.numbers().into_iter().for_each(|k| site.start(k));
-        site.nodes.iter().for_each(|node| assert_built_by(node, "basebackup"));
-        wait_slot_in_use(&aged, "site_b");
-    }
+    let mut site = plan_from_recipe(&aged);
+    site.start(0);
+    assert_built_by(&site.nodes[0], "basebackup");
+    wait_slot_in_use(&aged, "site_b");
+    drop(site);
     assert_adoption_keeps_slot(&aged);
 }
 
@@ -91,28 +89,6 @@ fn plan_from_recipe(aged: &Aged) -> Cluster {
     file["postgresql"]["pgpass"] = json!(node.dir.join("pgpass"));
     file["postgresql"]["parameters"] = json!({"unix_socket_directories": ""});
     fs::write(node.config(), file.to_string()).expect("write the configuration file");
-    site
-}
-
-/// Follows steps 1 and 3 of the page.
-fn plan_from_page(aged: &Aged) -> Cluster {
-    let site = aged.plan_other(2);
-    let example = |marker: &str, comment: &str, net: &str, peer: &Cluster| {
-        let (hosts, network) = (format!("{net}.1,{net}.2,{net}.3"), format!("{net}.0/24"));
-        let substitutions = [
-            (comment, "- host all postgres 127.0.0.1/32 scram-sha-256".into()),
-            (&hosts, "127.0.0.1".into()),
-            (&network, "127.0.0.0/8".into()),
-            ("5432", peer.address(0).postgresql.to_string()),
-        ];
-        adapt(&block("standby-cluster.md", marker), &substitutions)
-    };
-    let change = text(site.root().join("site-a.yml"));
-    let site_a = example("site_b: {", "# Keep the existing rules.", "10.0.1", &site);
-    fs::write(&change, site_a.to_string()).expect("write the change");
-    ctl(&aged.cluster, &["edit-config", "--apply", &change, "--force"]);
-    let site_b = example("site_a: {", "# Keep the generated rules.", "10.0.0", &aged.cluster);
-    (0..2).for_each(|k| site.edit(k, &site_b));
     site
 }
 
