@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::builder::FalseyValueParser;
 use clap::{Arg, Args, Parser, Subcommand, ValueEnum};
 
+mod backups;
 mod conflicts;
 mod dsn;
 mod events;
@@ -21,6 +22,7 @@ mod upgrade;
 mod wait;
 mod why;
 
+pub use backups::Backups;
 pub(crate) use conflicts::matches;
 pub use dsn::Dsn;
 pub use events::Events;
@@ -127,6 +129,8 @@ pub enum Task {
     History(History),
     /// Show operator requests, leader and membership changes, and the guard's actions
     Events(Events),
+    /// Show the last backup, the recoverable periods and the reports of restore drills
+    Backups(Backups),
     /// Print a member's PostgreSQL connection string
     Dsn(Dsn),
     /// Print the versions of this program and of the cluster members

@@ -146,6 +146,7 @@ fn perform(arguments: &Arguments) -> Outcome {
         Task::ShowConfig(task) => command::config::show(&client, task),
         Task::EditConfig(task) => command::config::edit(&client, task),
         Task::History(task) => command::show::history(&client, task),
+        Task::Backups(task) => command::cutover::backups::backups(&client, task),
         Task::Events(task) => command::events::events(&client, task),
         Task::Dsn(task) => command::show::dsn(&client, task),
         Task::Version(task) => command::show::version(&client, task),

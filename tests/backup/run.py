@@ -213,8 +213,9 @@ def restore_twice(cluster: Cluster) -> None:
     assert cluster.inspect(between, tables) == "between_switch_and_undo customers"
     cluster.control("--cancel")
     timeline = re.findall(r"--timeline (\d+)", cluster.restore("--to-xid 800", succeeds=False))[-1]
-    failure = cluster.restore(f"--to-xid 800 --timeline {timeline}", succeeds=False)
-    assert "--backup" in failure and "not an ancestor" in failure, "pgBackRest chooses the latest backup"
+    latest = max(cluster.backups())
+    failure = cluster.restore(f"--to-xid 800 --timeline {timeline} --backup {latest}", succeeds=False)
+    assert "does not belong to the history" in failure, failure
     cluster.settle()
 
 

@@ -401,7 +401,16 @@ fn cutover_of_0_5_0_has_the_same_rest_bodies_in_every_stage() {
     for name in names {
         let (mut node, at) = (crate::rest::node::leader(), dir.path(&name));
         node.view.cluster = saved_state(&dir, &name);
-        let (before, now) = (read_json(&at.join("cluster.json")), cluster::body(&node.snapshot()));
+        let (mut before, now) =
+            (read_json(&at.join("cluster.json")), cluster::body(&node.snapshot()));
+        // Before 0.11.0, a passed drill was shown as canceled.
+        let it = &mut before["surus"]["cutover"];
+        if it["operation"] == "restore drill"
+            && it["state"] == "canceled"
+            && it["reached"].is_string()
+        {
+            it["state"] = "finished".into();
+        }
         let sentences = ["goal", "step", "next"];
         assert_has_values(&before["surus"]["cutover"], &now["surus"]["cutover"], &sentences, &name);
 

@@ -10,6 +10,8 @@ TABLE = r"^\+"
 # What differs between two runs, and its replacement for a comparison. Surus chooses among equal members by their
 # positions at that moment, so a member's name counts as an identifier.
 VARYING = [
+    (r"\d{8}-\d{6}F(?:_\d{8}-\d{6}[DI])?", "LABEL"),
+    (r"(?<=^Backups: )\d+", "COUNT"),
     (r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:\+00(?::00)?)?", "TIME"),
     (r"\b\d+(?:\.\d+)? (?:ms|s|min)\b", "DURATION"),
     (r"\b[0-9A-F]+/[0-9A-F]+\b", "LSN"),

@@ -154,6 +154,7 @@ const NODE: Rows = &[
     ("standby/repair", "config_files flow_actor/ledger"),
     ("slots", "archive/progress source health config_files standby/repair"),
     ("api", "takeover watchdog health standby_cluster diagnostics config_files provision logins"),
+    ("api/requests", "archive/listing standby_cluster diagnostics config_files provision"),
     ("status", "provision slots"),
     ("transitions", "hooks"),
     ("flow_actor", "health transitions"),

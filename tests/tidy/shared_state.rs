@@ -6,7 +6,7 @@
 //! `src/host/postgres/parts.rs` does.
 use super::{files_under, read};
 
-const TASKS_MAX: usize = 28;
+const TASKS_MAX: usize = 29;
 const MUTABLE_BORROWS_MAX: usize = 141;
 
 /// Counts the mutable borrows of `seen` in a source file, up to its inline tests.

@@ -73,7 +73,7 @@ pub struct Restore {
     /// Use this method; default: restore.method, or else the first custom method
     #[arg(long, value_name = "NAME")]
     pub method: Option<String>,
-    /// The value of {backup} in restore.args
+    /// The value of {backup} in restore.args; default: the last listed backup before the target
     #[arg(long, value_name = "LABEL")]
     pub backup: Option<String>,
     /// Delete the replica's data instead of moving it aside

@@ -370,6 +370,12 @@ pub(crate) async fn post_bootstrap(
         }
         Err(problem) => return Err(problem),
     };
+    if matches!(mode, Mode::Restore { .. })
+        && let Some(mut record) = server.data().restore_record()?
+    {
+        record.check_output = Some(output.tail.clone());
+        server.write_restore_record(&record).await?;
+    }
     if let Some(bootstrap_marker) = bootstrap_marker {
         server.mark_bootstrap(&bootstrap_marker.at(Phase::Scripted)).await?;
     }

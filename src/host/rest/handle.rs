@@ -10,6 +10,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::storage::journal::Reader;
 use surus_pure::api::failsafe::PromiseRequest;
 use surus_pure::api::metrics::storage::DirectorySpace;
+use surus_pure::cluster::backups::Listing;
+use surus_pure::cluster::backups::source::Source;
 use surus_pure::cluster::backups::summary::Summary;
 use surus_pure::cluster::diverged_wal::saved::SavedWal;
 use surus_pure::cluster::membership::node_key::NodeKey;
@@ -81,6 +83,8 @@ pub enum Request {
         reinit: ReinitOptions,
         reply: oneshot::Sender<Result<Report, Problem>>,
     },
+    /// Lists the backups for a restore. The reply is sent within the time limits of the commands.
+    ListBackups { source: Source, reply: oneshot::Sender<Result<Listing, Problem>> },
     /// Runs the preflight check for a promotion of this node.
     CheckPromotion { reply: oneshot::Sender<Report> },
 }

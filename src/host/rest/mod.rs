@@ -165,6 +165,9 @@ async fn read_authenticated(request: &HttpRequest, handle: &Handle, segment: &st
             },
             Err(refusal) => refusal,
         },
+        "backups" => {
+            routes::cutover::backups(handle, auth::access::is_trusted(request, handle).await)
+        }
         "saved-wal" => routes::saved_wal::get(request, handle).await,
         "dump" => {
             let trusted = auth::access::is_trusted(request, handle).await;

@@ -1,4 +1,5 @@
 //! Answers questions about the backups from the leader's summary of the listing.
+use super::bodies::backups::{Backups, LastBackup};
 use super::snapshot::Snapshot;
 use crate::cluster::Millis;
 use crate::cluster::backups::Ancestry;
@@ -30,4 +31,19 @@ pub fn has_backup_before(snapshot: &Snapshot, timeline: u32, lsn: Lsn) -> Option
     let history = Ancestry::of(&cluster.timelines, timeline);
     let exists = summary.listed.as_ref()?.has_backup_before(&history, lsn)?;
     (exists || summary.epoch == cluster.epoch).then_some(exists)
+}
+
+/// Returns the body of `GET /backups`, including the output of commands.
+pub fn body(snapshot: &Snapshot) -> Backups {
+    let summary = known(snapshot);
+    let listed = summary.and_then(|it| it.listed.as_ref());
+    let last = summary.and_then(Summary::last);
+    Backups {
+        listed_at: listed.map(|it| it.at),
+        problem: summary.and_then(|it| it.problem.clone()),
+        count: listed.map(|it| it.usable),
+        last: last.map(|it| LastBackup { label: it.label.clone(), ended_at: it.ended_at }),
+        periods: listed.map(|it| it.periods.clone()).unwrap_or_default(),
+        drills: snapshot.view.cluster.drill_reports().to_vec(),
+    }
 }

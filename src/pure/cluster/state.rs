@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::RaftId;
-use super::cutover::{Cutover, PastSwitch};
+use super::cutover::{Cutover, DrillReport, PastSwitch};
 use super::failover::data_loss::Loss;
 use super::failover::phases::LeaderChange;
 use super::failover::timelines::Timelines;
@@ -132,6 +132,8 @@ pub struct ClusterState {
     pub cutover: Option<Shared<Cutover>>,
     /// The recent switches of all restores and major upgrades, oldest first.
     pub cutover_history: Option<Shared<Vec<PastSwitch>>>,
+    /// The reports of the recent restore drills, oldest first.
+    pub drills: Option<Shared<Vec<DrillReport>>>,
     /// The last end of a lease that was recorded.
     pub lease_end: Option<Shared<LeaseEnd>>,
     /// The other sites. `None` until this cluster learns the first one.

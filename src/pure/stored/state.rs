@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
 
 use crate::cluster::RaftId;
-use crate::cluster::cutover::{Cutover, PastSwitch};
+use crate::cluster::cutover::{Cutover, DrillReport, PastSwitch};
 use crate::cluster::failover::data_loss::Loss;
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::membership::node_key::NodeKey;
@@ -144,6 +144,8 @@ encoding! {
         peers: Option<Box<Peers>>,
         #[serde(default, skip_serializing_if = "is_default")]
         sort_order: Option<Shared<RecordedOrder>>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        drills: Option<Shared<Vec<DrillReport>>>,
     }
 }
 

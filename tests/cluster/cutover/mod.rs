@@ -1,4 +1,5 @@
 //! Tests of `surus ctl restore` and `surus ctl upgrade postgresql`.
+mod backups;
 mod drops;
 pub(crate) mod fixture;
 mod histories;

@@ -62,6 +62,7 @@ fn ctl_commands_reach_node() {
         &["history"],
         &["history", "--phases"],
         &["events", "--since", "1h"],
+        &["backups"],
         &["version"],
         &["version", "batman", "pg0"],
         &["dsn"],

@@ -1,5 +1,6 @@
 //! `restore` and `upgrade postgresql`. The members carry out the operation, and these commands only
 //! request and watch it.
+pub(crate) mod backups;
 mod drops;
 mod findings;
 mod output;

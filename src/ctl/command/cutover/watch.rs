@@ -5,6 +5,7 @@ use serde_json::json;
 use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::api::bodies::cutover::Progress;
 
+use super::backups;
 use super::findings;
 use super::output::Output;
 use crate::ctl::Outcome;
@@ -34,9 +35,9 @@ pub(super) fn until_done(
         if let Some(progress) = cluster.surus.cutover.as_ref().filter(|it| it.version > previous) {
             let end = |progress: &Progress| outcome((action, switches), progress, &cluster);
             let complete = end(progress).map(|_| for_cutover(client, progress));
-            if let Some(outcome) = complete.as_ref().and_then(end) {
-                output.document(&json!(complete));
-                return outcome.map(|lines| lines.iter().for_each(|text| line(text)));
+            if let Some((complete, outcome)) = complete.as_ref().and_then(|it| Some((it, end(it)?)))
+            {
+                return conclude(client, (action, complete), outcome, output);
             }
             if printed.is_empty() {
                 line("The operation continues if you interrupt this command");
@@ -53,6 +54,30 @@ pub(super) fn until_done(
         }
         std::thread::sleep(POLL_INTERVAL);
     }
+}
+
+/// Prints the result of the `action`, which for a drill includes its report.
+fn conclude(
+    client: &Client,
+    (action, progress): (&str, &Progress),
+    outcome: Outcome<Vec<String>>,
+    output: Output,
+) -> Outcome {
+    let (mut document, mut details) = (json!(progress), Vec::new());
+    if action == "verify" {
+        match backups::drill_report(client, progress.id) {
+            Ok(report) => {
+                details.extend(report.iter().flat_map(backups::details));
+                document["report"] = json!(report);
+            }
+            Err(problem) => details.push(format!("  Could not read the report: {problem}")),
+        }
+    }
+    output.document(&document);
+    let lines = outcome?;
+    let (title, rest) = lines.split_at(lines.len().min(1));
+    title.iter().chain(&details).chain(rest).for_each(|text| output.line(text));
+    Ok(())
 }
 
 /// Waits until `--finish` no longer waits for any of these members.
@@ -114,6 +139,10 @@ fn outcome(
     let failure = problem.as_ref().map(|why| format!("the {operation} failed: {why}"));
     let mut lines = match (progress.state.as_str(), action) {
         ("ready", _) => recovery(progress, format!("Ready: {step}")),
+        // Surus 0.10.0 calls a passed drill `canceled`.
+        ("finished" | "canceled", "verify") if failure.is_none() && progress.reached.is_some() => {
+            recovery(progress, "Success: the backup can be restored".into())
+        }
         ("canceled", "cancel") | ("switched", "cancel") | ("finished", _) => {
             vec![format!("Success: {step}")]
         }
@@ -122,9 +151,6 @@ fn outcome(
                 "Success: canceled; {} discards the new data when it is back",
                 progress.member
             )]
-        }
-        ("canceled", "verify") if failure.is_none() && progress.reached.is_some() => {
-            recovery(progress, "Success: the backup can be restored".into())
         }
         ("canceled", _) => {
             let why = failure.unwrap_or_else(|| format!("the {operation} was canceled"));

@@ -11,6 +11,7 @@ use crate::consensus::snapshot_key::GenerateSnapshotKey;
 use crate::consensus::{Consensus, PromiseOverRest, Propose};
 use crate::node::NodeContext;
 use crate::node::api::reload;
+use crate::node::archive::listing;
 use crate::node::config_files;
 use crate::node::diagnostics::host;
 use crate::node::provision::preflight;
@@ -71,6 +72,12 @@ async fn answer(context: &Rc<NodeContext>, request: Request) {
             let context = context.clone();
             detach(async move {
                 reply.send(preflight::for_running(&context, Action::Promotion).await).ok();
+            });
+        }
+        Request::ListBackups { source, reply } => {
+            let context = context.clone();
+            detach(async move {
+                reply.send(listing::read(&context, &source).await).ok();
             });
         }
         Request::CancelReinitialize { reply } => {

@@ -1,4 +1,4 @@
-//! Lists the backups on the leader, and publishes the summary.
+//! Lists the backups for the leader's summary, and for a restore.
 use std::rc::Rc;
 use std::time::Duration;
 

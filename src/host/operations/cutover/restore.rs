@@ -153,12 +153,15 @@ pub(super) async fn announce(
     }
     let at = &server.connection;
     let psql = CommandLine::new("psql").option("-h", &at.host).option("-p", at.port);
+    let is_reported = job.is_drill && context.view().cluster.keeps_drill_reports();
+    let known = server.data().restore_record()?.unwrap_or_default();
     let restored = Restored {
         timeline: end.timeline,
         reached: end.reached,
         last_commit: context.seen.borrow().last_restored_commit.clone(),
         psql: psql.option("-U", &at.user).option("-d", &at.database).to_string(),
-        findings: server.data().restore_record()?.and_then(|record| record.findings),
+        findings: known.findings,
+        last_lines: known.check_output.filter(|_| is_reported),
     };
     record(context, part, Step::Restored(restored)).await
 }

@@ -1,4 +1,4 @@
-//! REST handlers for restores and major upgrades.
+//! REST handlers for backups, restores and major upgrades.
 pub(crate) mod drops;
 
 use std::time::Duration;
@@ -7,10 +7,15 @@ use jiff::Timestamp;
 use serde_json::json;
 use surus_pure::api::admin::cutover::losses::{self, Inventory};
 use surus_pure::api::admin::{cutover, fields};
+use surus_pure::api::bodies::cutover::Plan;
+use surus_pure::api::format::strip_output;
+use surus_pure::api::{Answer, backups};
 use surus_pure::cluster::cutover::Change;
 use surus_pure::cluster::state::command::{Command, Outcome};
+use tokio::sync::Semaphore;
 
 use super::admin::propose;
+use super::read::request_from_node;
 use super::time_zone;
 use crate::config::bin_dir::bin_dir_of;
 use crate::config::local_member::server_of;
@@ -18,11 +23,13 @@ use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::upgrade::{self, Findings};
 use crate::rest::body::Body;
-use crate::rest::handle::Handle;
+use crate::rest::handle::{Handle, Request};
 use crate::rest::reply::Reply;
 use crate::rest::{current, snapshot};
 
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Limits the number of listings that run for requests.
+static LISTINGS: Semaphore = Semaphore::const_new(4);
 
 /// Starts or controls an operation, and responds with the plan.
 pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
@@ -38,8 +45,7 @@ pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
     };
     let (needs_inventory, is_undo) =
         request.as_ref().map_or((false, false), |it| (it.needs_inventory(), it.is_undo()));
-    let accepted =
-        request.and_then(|it| snapshot(handle, |snapshot| cutover::accept(snapshot, it)));
+    let accepted = async { accept(handle, request?).await }.await;
     let (plan, change) = match accepted {
         Err(answer) => return answer.into(),
         Ok((mut plan, None)) => {
@@ -55,6 +61,30 @@ pub(crate) async fn post(handle: &Handle, body: Body<'_>) -> Reply {
         Ok(Outcome::Refused(why)) => Reply::text(409, why),
         Err(why) => Reply::text(503, why),
     }
+}
+
+/// Validates a request. The backups are listed only for a restore that nothing else prevents.
+async fn accept(
+    handle: &Handle,
+    mut request: cutover::Request,
+) -> Result<(Plan, Option<Change>), Answer> {
+    let accepted = snapshot(handle, |snapshot| cutover::accept(snapshot, request.clone()))?;
+    let source = snapshot(handle, |it| cutover::source_to_list(it, &request, &accepted.0));
+    let Some(source) = source else { return Ok(accepted) };
+    let listing =
+        request_from_node(handle, &LISTINGS, |reply| Request::ListBackups { source, reply });
+    let busy = || Answer::new(503, "too many requests wait for the backup tool; try again later");
+    request.listing = Some(listing.await.ok_or_else(busy)?);
+    snapshot(handle, |snapshot| cutover::accept(snapshot, request))
+}
+
+/// Handles `GET /backups`. Only a `trusted` client sees the output of commands.
+pub(crate) fn backups(handle: &Handle, trusted: bool) -> Reply {
+    let mut body = json!(snapshot(handle, backups::body));
+    if !trusted {
+        strip_output::remove(&mut body);
+    }
+    Reply::json(200, &body)
 }
 
 /// Reads the catalogs of this member's server.

@@ -1,5 +1,6 @@
 //! Validates `POST /cutover`, and describes a restore or major upgrade for `GET /cluster`.
 pub(crate) mod advice;
+mod backup;
 mod copies;
 pub mod drops;
 pub mod losses;
@@ -8,6 +9,7 @@ mod request;
 mod upgrade_plan;
 mod values;
 
+pub use backup::source_to_list;
 use copies::SecondCopy;
 use request::{Action, RestoreRequest};
 pub use request::{Request, parse};
@@ -50,7 +52,7 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Cha
         Answer::new(409, next.map_or_else(|| why.clone(), |next| format!("{why}\nNext: {next}")))
     };
     let refusal = |why: String| Answer::new(412, why);
-    let step = match (&request.action, known) {
+    let mut step = match (&request.action, known) {
         (Action::Restore(wanted), _) => {
             cluster.check_no_cutover().map_err(conflict)?;
             start_restore(snapshot, wanted).map_err(refusal)?
@@ -68,6 +70,7 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Cha
             return Err(conflict("no restore or upgrade is in progress".into()));
         }
     };
+    let checked = backup::choose(snapshot, &request, &mut step);
     let extended = matches!(&step, Step::Start { member, .. } if cluster.is_outdated(member));
     let change = Change { extended, ..Change::new(version, step.clone()) };
     if plan::switches(&step) && is_strict(snapshot.dynamic) && !request.allow_waiting_commits {
@@ -77,6 +80,10 @@ pub fn accept(snapshot: &Snapshot, request: Request) -> Result<(Plan, Option<Cha
         )));
     }
     let mut plan = Plan { version, ..plan::of(snapshot, &step) };
+    match checked {
+        Ok(warnings) => plan.warnings.extend(warnings),
+        Err(why) => plan.obstacles.push(why),
+    }
     if let Some(record) = known.filter(|_| step == Step::Finish) {
         plan::check_finish(snapshot, record, request.allow_single_copy, &mut plan);
     }

@@ -5,8 +5,8 @@ use crate::api::Answer;
 use crate::config::RestRole;
 
 /// The first path segments of the reads whose response depends on the user.
-pub const READS_BY_LOGIN: [&str; 8] =
-    ["config", "dcs", "doctor", "dump", "events", "saved-wal", "snapshot", "why"];
+pub const READS_BY_LOGIN: [&str; 9] =
+    ["backups", "config", "dcs", "doctor", "dump", "events", "saved-wal", "snapshot", "why"];
 
 /// Returns true if a login affects the response. The server checks the login of no other request,
 /// and clients send it only with these.

@@ -36,6 +36,7 @@ impl Position {
         let value = &restore.target.value;
         let known = match restore.target.kind {
             _ if restore.creates_target => Some(Position::Present),
+            _ if is_provisional(restore) => None,
             TargetKind::Time => value.parse().ok().map(Timestamp::as_second).map(Position::Time),
             TargetKind::Lsn => value.parse().ok().map(Position::Lsn),
             TargetKind::Xid | TargetKind::Name => None,
@@ -63,6 +64,11 @@ impl Position {
     }
 }
 
+/// Returns true while a search of the WAL has yet to replace the target.
+fn is_provisional(restore: &Restore) -> bool {
+    restore.before_drop().is_some_and(|wanted| wanted.candidates.is_empty())
+}
+
 /// Returns the backup for `restore`, which follows `history`.
 ///
 /// With `--backup`, the operator overrules an unreadable listing and every conclusion from a time,
@@ -87,6 +93,9 @@ pub fn choose(
     };
     let chosen = match &restore.backup {
         Some(label) => named(listing, history, Position::of(restore), label),
+        None if is_provisional(restore) => {
+            latest(listing, history, Position::Unknown).map(|_| Choice::default())
+        }
         None => latest(listing, history, Position::of(restore)),
     };
     match (chosen, &listing.problem) {

@@ -156,7 +156,7 @@ impl Period {
         let rest = match (until, gap) {
             (None, None) => " to the end of the archive".into(),
             (None, Some(gap)) => format!(" to a gap{gap}"),
-            (Some(until), gap) => until + &gap.unwrap_or_default(),
+            (Some(until), gap) => until + gap.as_deref().unwrap_or(" or later"),
         };
         format!("from {}{rest}", super::time_text(self.from))
     }

@@ -7,6 +7,7 @@ use super::source::Source;
 use super::summary::Summary;
 use super::*;
 use crate::api::format::strip_output::without_output;
+use crate::cluster::cutover::purpose::{BeforeDrop, Purpose};
 use crate::cluster::cutover::{Restore, Target, TargetKind};
 use crate::config::{PostgresSettings, command_words};
 
@@ -138,6 +139,14 @@ fn nothing_unknown_causes_a_refusal_or_a_choice() {
     assert_eq!(chosen(partial, 2, &at(999)).as_deref(), Ok("!"));
     let unrecorded = Ancestry::of(&Timelines::default(), 5);
     assert_eq!(choose(&Ok(listing(&[7])), &unrecorded, &at(800)), Ok(Choice::default()));
+}
+
+#[test]
+fn period_of_a_search_for_a_drop_may_begin_before_every_backup() {
+    let purpose = Some(Purpose::BeforeDrop(BeforeDrop::default()));
+    let search = Restore { purpose, ..at(1) };
+    assert_eq!(chosen(listing(&[]), 2, &search).as_deref(), Ok(""));
+    assert_refused(chosen(Listing::default(), 2, &search), "has no backup");
 }
 
 #[test]

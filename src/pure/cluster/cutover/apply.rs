@@ -11,7 +11,7 @@ type Applied = Result<Option<String>, String>;
 
 impl ClusterState {
     pub(crate) fn change_cutover(&mut self, index: u64, change: Change) -> Outcome {
-        let known = self.cutover().cloned();
+        let (known, at) = (self.cutover().cloned(), change.at);
         let changed = match (known, change.step.clone()) {
             (known, Step::Start { job, member }) => {
                 self.start_cutover(index, &change, known, job, member)
@@ -23,6 +23,7 @@ impl ClusterState {
         };
         match changed {
             Ok((record, what)) => {
+                self.report_drill(&record, Some(at));
                 self.store_cutover(record, what);
                 Outcome::Done
             }
@@ -48,6 +49,7 @@ impl ClusterState {
             record.version = index;
             self.abandon(&mut record, Some(problem))
         });
+        self.report_drill(&record, None);
         self.store_cutover(record, what);
     }
 

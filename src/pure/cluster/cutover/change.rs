@@ -83,9 +83,20 @@ impl Change {
         let step = match step {
             Step::Failed { problem } => Step::Failed { problem: bounded(problem) },
             Step::FollowedUp { problem } => Step::FollowedUp { problem: problem.map(bounded) },
+            Step::Restored(mut restored) => {
+                restored.last_lines.iter_mut().for_each(keep_last);
+                Step::Restored(restored)
+            }
             step => step,
         };
         Change { version, at: 0, step, extended: false }
+    }
+}
+
+/// Drops the first lines of a command's output until the rest is as short as an error message.
+fn keep_last(lines: &mut Vec<String>) {
+    while lines.iter().map(|line| line.chars().count()).sum::<usize>() > PROBLEM_CHARS_MAX {
+        lines.remove(0);
     }
 }
 

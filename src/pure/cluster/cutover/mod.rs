@@ -5,6 +5,7 @@
 //! performs it.
 mod apply;
 mod change;
+mod drills;
 mod history;
 pub mod purpose;
 mod record;
@@ -14,6 +15,7 @@ pub(crate) mod text;
 pub mod timeline_choice;
 
 pub use change::{Change, Step};
+pub use drills::{DrillReport, DrillResult};
 pub use history::{PastSwitch, SwitchKind};
 pub use record::{
     Cutover, Drill, Job, Origin, Restore, Restored, Side, Stage, Target, TargetKind, Upgrade,

@@ -165,6 +165,10 @@ pub struct Restored {
     /// The result of the restore's purpose, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<Box<Findings>>,
+    /// The last output of `restore.check` in a drill. Responses and dumps recognize a command's
+    /// output by this key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_lines: Option<Vec<String>>,
 }
 
 /// The data directory on one side of a switch.

@@ -1,5 +1,5 @@
 //! Describes a cutover to operators.
-use super::{Cutover, Job, Stage, TargetKind};
+use super::{Cutover, DrillResult, Job, Stage, TargetKind};
 use crate::stored::event::SWITCHED;
 
 impl Job {
@@ -50,6 +50,8 @@ impl Cutover {
             Stage::Switched => "switched",
             Stage::Finished => "finished",
             Stage::Returning => "returning",
+            // `surus ctl` of an earlier version would wait forever in a state that it does not know.
+            Stage::Canceled if self.drill_result() == Some(DrillResult::Passed) => "finished",
             Stage::Canceled => "canceled",
         }
     }
@@ -77,6 +79,9 @@ impl Cutover {
             }
             Stage::Finished => format!("the cluster uses {}", self.sides().0),
             Stage::Returning => format!("{member} returns to its previous data"),
+            Stage::Canceled if self.drill_result() == Some(DrillResult::Passed) => {
+                "the drill has passed; the cluster's data is unchanged".into()
+            }
             Stage::Canceled => "the cluster's data is unchanged".into(),
         }
     }

@@ -17,6 +17,8 @@ pub(crate) const FIRST_SET: Version = [0, 11, 0];
 pub(crate) const SAFE_DEFAULTS: Version = [0, 11, 0];
 /// The first version that can read the recorded sort order.
 const SORT_ORDER: Version = [0, 11, 0];
+/// The first version that keeps the reports of drills.
+const DRILL_REPORTS: Version = [0, 11, 0];
 /// The first version that learns other sites.
 const PEERS: Version = [0, 11, 0];
 /// The first version that can read a restore with a purpose.
@@ -33,6 +35,11 @@ impl Command {
             Command::SetSync { sync: Some(sync), .. } if sync.records_floor() => FIRST_SET,
             Command::SetDefaults { .. } | Command::Initialised { defaults: Some(_), .. } => {
                 SAFE_DEFAULTS
+            }
+            Command::Cutover(Change { step: Step::Restored(it), .. })
+                if it.last_lines.is_some() =>
+            {
+                DRILL_REPORTS
             }
             Command::Peers(_) => PEERS,
             Command::Cutover(Change { step: Step::Start { job, .. }, .. }) if job.has_purpose() => {
@@ -145,6 +152,7 @@ impl ClusterState {
             (self.cutover.is_some(), [0, 5, 0]),
             (self.cutover_history.is_some(), [0, 6, 0]),
             (self.lease_end.is_some(), [0, 7, 0]),
+            (self.drills.is_some(), DRILL_REPORTS),
             (self.peers.is_some(), PEERS),
             (self.cutover().is_some_and(|it| it.job.has_purpose()), PURPOSES),
             (self.cutover_history().iter().any(|it| it.job.has_purpose()), PURPOSES),

@@ -37,6 +37,13 @@ pub struct RestoreSettings {
     pub list: Option<String>,
 }
 
+impl RestoreSettings {
+    /// Returns true if the method can be told which backup to restore.
+    pub(crate) fn passes_backup(&self) -> bool {
+        self.args.as_ref().is_some_and(|args| args.contains("{backup}"))
+    }
+}
+
 pub(crate) fn read(section: &Section) -> RestoreSettings {
     RestoreSettings {
         method: read_method(section),
@@ -81,7 +88,7 @@ pub fn method(
 ) -> Result<CustomMethod, Problem> {
     let mut method = named_or_default(config, restore.method.as_deref())?;
     let args = config.restore.args.as_deref().unwrap_or_default();
-    if restore.backup.is_some() && !args.contains("{backup}") {
+    if restore.backup.is_some() && !config.restore.passes_backup() {
         return Err(problem!("--backup needs the placeholder {{backup}} in restore.args"));
     }
     let words = arguments(args, |name| match name {

@@ -44,6 +44,9 @@ pub(crate) struct RestoreRecord {
     /// What a restore with a purpose has found in the recovered data.
     #[serde(default)]
     pub findings: Option<Box<Findings>>,
+    /// The last output of `restore.check`, once it has succeeded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub check_output: Option<Vec<String>>,
 }
 
 impl RestoreRecord {

@@ -138,12 +138,15 @@ function backupFigures(data) {
     const note = problem ? "the backups could not be listed" : "nothing can be restored";
     return [figure("Last backup", problem ? "Unknown" : "None", note, true)];
   }
-  const until = period.until == null ? "the end of the archive" : formatTime(data, period.until * 1000);
+  const time = period.until != null && formatTime(data, period.until * 1000);
+  const until = period.gap
+    ? `${time || "a gap"}, where WAL is missing`
+    : time ? `${time} or later` : "the end of the archive";
   return [
     figure("Last backup", `${formatDuration(data.at_ms - last.ended_at * 1000)} ago`, last.label,
       problem != null),
     figure("Recoverable from", formatTime(data, period.from * 1000),
-      `to ${until}${period.gap ? ", where WAL is missing" : ""}`, period.gap != null),
+      `to ${until}`, period.gap != null),
   ];
 }
 

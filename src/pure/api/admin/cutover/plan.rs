@@ -65,9 +65,10 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
 
 fn restore(survey: &Survey, member: &str, goal: &str, restore: &Restore) -> Vec<String> {
     let data = if restore.overwrite { "delete its data" } else { "move its data aside" };
+    let backup = restore.backup.as_ref().map_or("a backup".into(), |it| format!("backup {it}"));
     let mut steps = vec![
         format!("take {member} out of service, and {data}"),
-        format!("restore a backup there, with {goal} on timeline {}", restore.timeline),
+        format!("restore {backup} there, with {goal} on timeline {}", restore.timeline),
     ];
     if let Some(wanted) = restore.before_drop() {
         let (table, period) = (&wanted.table, wanted.describe_period());

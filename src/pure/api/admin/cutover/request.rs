@@ -6,10 +6,12 @@ use super::drops::{self, Found, Search};
 use super::values::{duration, invalid, is_set, number, text};
 use crate::api::Answer;
 use crate::api::admin::fields;
+use crate::cluster::backups::Listing;
 use crate::cluster::cutover::purpose::{BeforeDrop, Purpose};
 use crate::cluster::cutover::{Cutover, Job, Restore, Stage, Step, Target, TargetKind, Upgrade};
 use crate::config::section::restore::BUILT_IN;
 use crate::postgres::wal::lsn::Lsn;
+use crate::problem::Problem;
 
 const COMMON_KEYS: [&str; 5] =
     ["action", "dry_run", "version", "allow_waiting_commits", "allow_single_copy"];
@@ -35,6 +37,8 @@ pub struct Request {
     pub(super) version: Option<u64>,
     pub(super) allow_waiting_commits: bool,
     pub(super) allow_single_copy: bool,
+    /// The backups, if the host has tried to list them; see [`super::source_to_list`].
+    pub listing: Option<Result<Listing, Problem>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -98,8 +102,9 @@ impl Request {
                 let (new, drills) = (&wanted.restore, wanted.restore.creates_target);
                 let target = if drills { &known.target } else { &new.target }.clone();
                 let timeline = wanted.timeline.unwrap_or(known.timeline);
+                let backup = new.backup.clone().or_else(|| known.backup.clone());
                 is_running
-                    && Restore { target, timeline, ..new.clone() }.as_requested()
+                    && Restore { target, timeline, backup, ..new.clone() }.as_requested()
                         == known.as_requested()
                     && wanted.member.as_ref().is_none_or(|name| *name == record.member)
             }
@@ -172,6 +177,7 @@ pub fn parse(body: &Map<String, Value>, now: Timestamp) -> Result<Request, Answe
         version: version.transpose()?,
         allow_waiting_commits: is_set(body, "allow_waiting_commits")?,
         allow_single_copy: is_set(body, "allow_single_copy")?,
+        listing: None,
     })
 }
 
