@@ -24,12 +24,12 @@ const NOT_FOR_LISTS: [&str; 12] = [
 
 #[derive(Args, Debug)]
 #[command(group = ArgGroup::new("target").args([
-    "to_time", "to_lsn", "to_xid", "to_name", "before_drop",
+    "to_time", "to_lsn", "to_xid", "to_name", "before_drop", "lost",
 ]))]
 #[command(group = ArgGroup::new("search").args(["list_drops", "before_drop"]))]
 #[command(group = ArgGroup::new("request").required(true).multiple(true).args([
     "to_time", "to_lsn", "to_xid", "to_name", "verify", "switch", "cancel", "undo", "finish",
-    "list_drops", "before_drop",
+    "list_drops", "before_drop", "lost",
 ]))]
 pub struct Restore {
     /// Cluster name; default: the scope in the configuration file
@@ -49,6 +49,9 @@ pub struct Restore {
     /// Recover to just before the first commit since --since that dropped or truncated this table
     #[arg(long, value_name = "TABLE", requires = "since", conflicts_with_all = ["verify", "timeline"])]
     pub before_drop: Option<String>,
+    /// Recover the commits that the last failover lost, and export their rows
+    #[arg(long, conflicts_with_all = ["verify", "exclusive"])]
+    pub lost: bool,
     /// List the commits that dropped or truncated tables, and change nothing
     #[arg(long, conflicts_with_all = NOT_FOR_LISTS)]
     pub list_drops: bool,

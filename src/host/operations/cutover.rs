@@ -2,6 +2,7 @@
 //! submodules.
 pub(crate) mod directories;
 mod dropped_table;
+mod lost_rows;
 mod reserve;
 pub(crate) mod restore;
 pub(super) mod saved_wal;
@@ -37,7 +38,7 @@ pub(super) async fn execute(
         (Work::WatchParked, _) => Box::pin(reserve::watch(node)),
         (Work::CheckRestore, Job::Restore(job)) => Box::pin(restore::check(node, job)),
         (Work::SetAside, Job::Restore(job)) => Box::pin(restore::set_aside(node, part, job)),
-        (Work::Examine, Job::Restore(job)) => Box::pin(restore::examine(node, job)),
+        (Work::Examine, Job::Restore(job)) => Box::pin(restore::examine(node, part, job)),
         (Work::Announce, Job::Restore(job)) => Box::pin(restore::announce(node, part, job)),
         (Work::StartIsolated, Job::Restore(_)) => Box::pin(restore::start_isolated(node, mode)),
         (Work::MoveBack, Job::Restore(_)) => Box::pin(restore::move_back(node, part)),

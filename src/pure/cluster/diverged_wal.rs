@@ -1,14 +1,18 @@
 //! Decides which WAL a member saves before a rewind or a copy replaces its diverged data (P4), and
 //! which save a restore reads.
+pub mod lost_rows;
 pub mod saved;
 
 use std::collections::BTreeSet;
+
+use jiff::Timestamp;
 
 use self::saved::{Commits, SavedWal};
 use super::facts::Facts;
 use super::failover::data_loss::divergence_point;
 use super::failover::previous::switch_point;
 use super::state::ClusterState;
+use crate::postgres::drops::records::commit_time;
 use crate::postgres::wal::Segment;
 use crate::postgres::wal::lsn::Lsn;
 use crate::postgres::wal::timeline_history::{Lineage, Switch, passed_fork};
@@ -127,7 +131,7 @@ impl Diverged {
     }
 }
 
-/// Counts the commits in the output of pg_waldump.
+/// Counts the commits in the output of pg_waldump, which must run in UTC.
 #[derive(Default)]
 pub struct CommitCounter {
     pub commits: Commits,
@@ -145,7 +149,12 @@ impl CommitCounter {
             self.probes.insert(xid.to_owned());
         } else if line.starts_with("rmgr: Transaction") && ends && !self.probes.remove(xid) {
             let last = lsn.parse().unwrap_or(self.commits.last);
-            self.commits = Commits { count: self.commits.count + 1, last };
+            let Commits { count, period, .. } = self.commits;
+            let widened = |time: Timestamp| {
+                period.map_or([time; 2], |[first, latest]| [first.min(time), latest.max(time)])
+            };
+            let period = commit_time(line).map(widened).or(period);
+            self.commits = Commits { count: count + 1, last, period };
         }
     }
 }

@@ -1,18 +1,38 @@
 //! Describes what a restore with a purpose has found in the restored data.
 use surus_pure::cluster::cutover::purpose::{Findings, FoundTable};
+use surus_pure::cluster::diverged_wal::lost_rows::{INDEX, LostRows};
 use surus_pure::quoting::option;
 
 pub(super) fn lines(findings: &Findings) -> Vec<String> {
     match findings {
         Findings::Table(found) => of_table(found),
+        Findings::LostRows(found) => of_lost_rows(found),
     }
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+fn of_lost_rows(found: &LostRows) -> Vec<String> {
+    let (rows, tables) = (counted(found.rows, "row"), counted(found.table_count as u64, "table"));
+    let mut lines = vec![format!("Exported {rows} of {tables} to {}", found.directory)];
+    lines.extend(found.tables.iter().map(|it| {
+        format!("  {}: {} of {} in {}", it.file, counted(it.rows, "row"), it.table, it.database)
+    }));
+    if found.tables.len() < found.table_count {
+        lines.push(format!("  {INDEX} lists the other tables"));
+    }
+    lines.extend(found.not_exported.iter().map(|it| format!("Not exported: {it}")));
+    lines.extend(found.warnings.iter().map(|it| format!("Warning: {it}")));
+    lines
 }
 
 fn of_table(found: &FoundTable) -> Vec<String> {
     let FoundTable { table, database, commit, rows, file, .. } = found;
-    let (change, plural) = (found.change.word(), if *rows == 1 { "" } else { "s" });
+    let (change, rows) = (found.change.word(), counted(*rows, "row"));
     let mut lines = vec![
-        format!("Table {table} in database {database} has {rows} row{plural}"),
+        format!("Table {table} in database {database} has {rows}"),
         format!("  It was {change} at {} by transaction {}", commit.time, commit.xid),
     ];
     lines.extend(found.dependents.iter().map(|it| format!("  Also lost, and exported: {it}")));

@@ -29,7 +29,7 @@ pub fn restore(client: &Client, task: &Restore) -> Outcome {
     }
     let time = task.to_time.as_deref().map(|text| time("--to-time", text)).transpose()?;
     let targets = [&time, &task.to_lsn, &task.to_xid, &task.to_name, &task.before_drop];
-    let has_target = targets.iter().any(|it| it.is_some());
+    let has_target = task.lost || targets.iter().any(|it| it.is_some());
     let flags = [(task.verify, "verify"), (has_target, "restore")];
     let action = action(&flags, [task.cancel, task.undo, task.finish]).unwrap_or("switch");
     let body = json!({
@@ -38,6 +38,7 @@ pub fn restore(client: &Client, task: &Restore) -> Outcome {
         "to_xid": task.to_xid,
         "to_name": task.to_name,
         "before_drop": task.before_drop,
+        "lost": task.lost,
         "since": since,
         "until": until,
         "database": task.database,

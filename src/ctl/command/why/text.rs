@@ -95,6 +95,9 @@ pub fn cluster(
         page.wrap("Saved WAL: ", &saved.member);
         page.field("Place", &saved.path);
         page.field("Contents", &saved.description);
+        if let Some([first, last]) = &saved.period {
+            page.field("Committed", &format!("from {first} to {last}"));
+        }
         page.field("To do", &saved.remedy);
     }
     page.finish()

@@ -14,7 +14,7 @@ use surus_pure::problem::{Problem, problem};
 use surus_pure::quoting::CommandLine;
 
 use super::directories::arrange;
-use super::{dropped_table, record, trial};
+use super::{dropped_table, lost_rows, record, trial};
 use crate::node::provision::preflight::{self, PlannedCopy};
 use crate::node::standby::foreign_history;
 use crate::node::state::context::NodeContext;
@@ -120,14 +120,21 @@ pub(super) async fn start_isolated(
 
 /// Keeps the result of the restore's purpose for [`announce`]. It is not journaled, because it
 /// has names from the databases.
-pub(super) async fn examine(context: &Rc<NodeContext>, job: &Restore) -> Result<Report, Problem> {
+pub(super) async fn examine(
+    context: &Rc<NodeContext>,
+    part: &Assignment,
+    job: &Restore,
+) -> Result<Report, Problem> {
+    let server = context.server()?;
     let findings = match &job.purpose {
         Some(Purpose::BeforeDrop(wanted)) => {
             Findings::Table(dropped_table::examine(context, wanted).await?)
         }
+        Some(Purpose::Lost(lost)) => {
+            Findings::LostRows(lost_rows::export(&server, (part.id, job.timeline), *lost).await?)
+        }
         None => return Ok(Report::Done),
     };
-    let server = context.server()?;
     let mut record =
         server.data().restore_record()?.ok_or("the record of the restore is missing")?;
     record.findings = Some(Box::new(findings));

@@ -85,7 +85,9 @@ pub(crate) async fn stage(context: &Rc<NodeContext>) -> Result<(), Problem> {
     let (view, server) = (context.view(), context.server()?);
     let Some((job, _)) = context.restore() else { return Ok(()) };
     let found = for_restore(&view.cluster, job.timeline, context.reports(&view).all());
-    let Some((report, save)) = found else { return Ok(()) };
+    let Some((report, save)) = found else {
+        return if job.is_lost() { Err("the saved WAL no longer exists".into()) } else { Ok(()) };
+    };
     // The next step reports a method that has created no cluster.
     if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
         return Ok(());
@@ -102,8 +104,9 @@ pub(crate) async fn stage(context: &Rc<NodeContext>) -> Result<(), Problem> {
             step.observe(Measure::of_work(done));
             let (from, name, wanted) = (holder.clone(), save.name().to_owned(), file.clone());
             let contents = blocking(move || from.read(&name, &wanted)).await??;
-            // The archive may have more of a replica's last segment.
-            let is_first = save.was_primary && timeline_history::file_number(&file).is_none();
+            // The archive may have more of a replica's last segment, but not of the counted commits.
+            let suffices = save.was_primary || job.is_lost();
+            let is_first = suffices && timeline_history::file_number(&file).is_none();
             let writer = server.clone();
             server.held.changing(move || writer.stage_wal(&file, &contents, is_first)).await??;
         }

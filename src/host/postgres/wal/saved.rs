@@ -131,6 +131,13 @@ impl Server {
         read.context(format_args!("could not read {}", path.display())).map(|_| bytes)
     }
 
+    /// Creates a private directory beside the saves. Without a record, it never expires. This call
+    /// blocks.
+    pub(crate) fn create_export_dir(&self, name: &str) -> Result<PathBuf, Problem> {
+        let dir = self.create_place()?.join(name);
+        make_data_dir(&dir, self.run_as.as_ref()).map(|()| dir)
+    }
+
     fn dir_of_save(&self, name: &str) -> Result<PathBuf, Problem> {
         let save = self.saves()?.into_iter().find(|it| it.is_complete && it.name() == name);
         save.map(|it| it.path.into()).ok_or_else(|| "the saved WAL no longer exists".into())

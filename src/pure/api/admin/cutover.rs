@@ -22,6 +22,7 @@ use crate::cluster::RaftId;
 use crate::cluster::cutover::{
     Change, Cutover, Job, Restore, Stage, Step, Upgrade, timeline_choice,
 };
+use crate::cluster::diverged_wal::lost_rows;
 use crate::cluster::failover::eligibility::is_promotable;
 use crate::cluster::rollout::readiness::is_strict;
 use crate::cluster::rollout::survey::Survey;
@@ -140,21 +141,34 @@ fn choose_member<'a>(
     chosen.or_else(|| copies::outdated_candidate(snapshot))
 }
 
-fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, String> {
-    let (survey, cluster) = (survey(snapshot), &snapshot.view.cluster);
+/// Returns the restore with the timeline that its recovery follows.
+fn with_history(survey: &Survey, wanted: &RestoreRequest) -> Result<Restore, String> {
+    let (cluster, mut restore) = (survey.cluster, wanted.restore.clone());
+    if restore.is_lost() {
+        let reports = Vec::from_iter(survey.facts.values().copied());
+        let (timeline, lost) = lost_rows::choose(cluster, wanted.timeline, &reports)?;
+        restore.set_lost(lost);
+        return Ok(Restore { timeline, ..restore });
+    }
     let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
     let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
     let current = leader.map_or(recorded, |sql| sql.timeline);
-    let in_use = || match wanted.restore.before_drop() {
+    let in_use = || match restore.before_drop() {
         Some(_) => Ok(current),
-        None => timeline_choice::choose(cluster, current, &wanted.restore.target),
+        None => timeline_choice::choose(cluster, current, &restore.target),
     };
     let timeline = wanted.timeline.map_or_else(in_use, Ok)?;
     // The archive may have a history from before this cluster was created from a backup.
     if timeline > current.max(recorded) {
         return Err(format!("timeline {timeline} is unknown; see `surus ctl history`"));
     }
-    let restore = Restore { timeline, ..wanted.restore.clone() };
+    Ok(Restore { timeline, ..restore })
+}
+
+fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, String> {
+    let (survey, cluster) = (survey(snapshot), &snapshot.view.cluster);
+    let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
+    let restore = with_history(&survey, wanted)?;
     let chosen = || choose_member(snapshot, &survey, restore.is_drill).map(String::from);
     let member = wanted.member.clone().or_else(chosen).ok_or(
         "no replica that can be promoted responds; name another replica with --on, or restore the \

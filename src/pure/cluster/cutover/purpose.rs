@@ -1,6 +1,7 @@
 //! Defines the restores whose target Surus finds itself, and what they find in the restored data.
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::diverged_wal::lost_rows::{Lost, LostRows};
 use crate::postgres::drops::classify::{DropCommit, Fate};
 use crate::postgres::drops::{Period, time_text};
 use crate::postgres::wal::HEAD_BYTES;
@@ -11,6 +12,7 @@ use crate::postgres::wal::lsn::Lsn;
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Purpose {
     BeforeDrop(BeforeDrop),
+    Lost(Lost),
 }
 
 /// The result of a [`Purpose`]. It has names from the databases, so only a login may read it.
@@ -18,6 +20,7 @@ pub enum Purpose {
 #[serde(rename_all = "snake_case")]
 pub enum Findings {
     Table(FoundTable),
+    LostRows(LostRows),
 }
 
 /// A restore to just before the first commit in a period that dropped or truncated a table.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::purpose::{BeforeDrop, Findings, Purpose};
 use crate::cluster::Millis;
+use crate::cluster::diverged_wal::lost_rows::Lost;
 use crate::cluster::state::CopyId;
 use crate::postgres::drops::classify::DropCommit;
 use crate::postgres::drops::time_text;
@@ -234,8 +235,19 @@ impl Restore {
     pub fn before_drop(&self) -> Option<&BeforeDrop> {
         match &self.purpose {
             Some(Purpose::BeforeDrop(wanted)) => Some(wanted),
-            None => None,
+            Some(Purpose::Lost(_)) | None => None,
         }
+    }
+
+    /// Returns true if the restore recovers the commits that a failover has lost.
+    pub fn is_lost(&self) -> bool {
+        matches!(self.purpose, Some(Purpose::Lost(_)))
+    }
+
+    /// Makes this a restore that ends with the last of the `lost` commits.
+    pub fn set_lost(&mut self, lost: Lost) {
+        self.target = Target { kind: TargetKind::Lsn, value: lost.last.to_string() };
+        self.purpose = Some(Purpose::Lost(lost));
     }
 
     /// Sets the result of the search. The method must restore a backup from before the first
@@ -254,6 +266,9 @@ impl Restore {
     pub(crate) fn as_requested(&self) -> Restore {
         let mut restore = self.clone();
         restore.set_candidates(Vec::new());
+        if self.is_lost() {
+            restore.set_lost(Lost::default());
+        }
         restore
     }
 }

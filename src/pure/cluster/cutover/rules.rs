@@ -1,7 +1,8 @@
 //! The rules that a cutover imposes on requests, elections and the configuration.
 use serde_json::Value;
 
-use super::{Cutover, Job, Origin, Stage, Step};
+use super::{Cutover, Job, Origin, Restore, Stage, Step};
+use crate::cluster::diverged_wal::lost_rows::NO_SWITCH;
 use crate::cluster::facts::Facts;
 use crate::cluster::state::ClusterState;
 use crate::config::Dynamic;
@@ -190,6 +191,7 @@ impl ClusterState {
         Err(match step {
             _ if !it.is_active() => "no restore or upgrade is in progress".into(),
             _ if !applies => it.in_progress(),
+            Step::Accept if it.restore().is_some_and(Restore::is_lost) => NO_SWITCH.into(),
             Step::Accept | Step::Undo if self.is_paused() => PAUSED.into(),
             Step::Undo if has_reserve.is_none() => {
                 "no member keeps the previous data; restore a backup instead".into()

@@ -27,6 +27,7 @@ impl Job {
             Job::Restore(it) if it.before_drop().is_some() => {
                 return "recovery to just before the drop or truncation of a table".into();
             }
+            Job::Restore(it) if it.is_lost() => return "recovery of the lost commits".into(),
             Job::Restore(restore) => restore,
         };
         let value = &restore.target.value;

@@ -1,6 +1,7 @@
 //! Describes the diverged WAL that a member has saved, and decides when it expires.
 use std::cmp::Reverse;
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::postgres::wal::lsn::Lsn;
@@ -45,6 +46,8 @@ pub struct Commits {
     pub count: u64,
     /// The LSN at which the last of their records begins.
     pub last: Lsn,
+    /// The times of the first and the last commit, or `None` if all are only prepared.
+    pub period: Option<[Timestamp; 2]>,
 }
 
 impl SavedWal {

@@ -137,16 +137,17 @@ fn prepared_transactions_count_and_test_commits_do_not() {
     let mut counter = CommitCounter::default();
     for (xid, at, text) in [
         (7, "10", "MESSAGE"),
-        (8, "20", "COMMIT 2027-01-05"),
+        (8, "20", "COMMIT 2027-01-05 18:00:01.5 UTC"),
         (9, "30", "PREPARE gid a"),
-        (7, "40", "COMMIT 2027-01-05"),
+        (7, "40", "COMMIT 2027-01-05 18:00:02 UTC"),
         (6, "50", "ABORT 2027-01-05"),
     ] {
         let head = "rmgr: Transaction len (rec/tot):     34/    34,";
         let line = format!("{head} tx: {xid:10}, lsn: 0/000000{at}, prev 0/8, desc: {text}");
         counter.read(&line, text == "MESSAGE");
     }
-    assert_eq!(counter.commits, Commits { count: 2, last: Lsn(0x30) });
+    let period = "2027-01-05T18:00:01.5Z".parse().ok().map(|time| [time; 2]);
+    assert_eq!(counter.commits, Commits { count: 2, last: Lsn(0x30), period });
 }
 
 #[test]
@@ -157,7 +158,7 @@ fn restore_reads_longest_save_of_its_own_history() {
         system_identifier: system_identifier.clone(),
         timeline: 1,
         fork: Some(switch(1, 750)),
-        commits: Some(Commits { count: 1, last: Lsn(last) }),
+        commits: Some(Commits { count: 1, last: Lsn(last), period: None }),
         was_primary,
         ..SavedWal::default()
     };

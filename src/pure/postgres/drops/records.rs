@@ -224,7 +224,7 @@ fn removal(
 }
 
 /// Returns the transaction, the LSN and the description of a record.
-fn record(line: &str) -> Option<(u32, Lsn, &str)> {
+pub(crate) fn record(line: &str) -> Option<(u32, Lsn, &str)> {
     let (head, description) = line.split_once(", desc: ")?;
     let field = |name: &str| Some(head.split_once(name)?.1.split(',').next()?.trim());
     Some((field(" tx: ")?.parse().ok()?, field(" lsn: ")?.parse().ok()?, description))
@@ -236,7 +236,7 @@ pub fn commit_time(line: &str) -> Option<Timestamp> {
 }
 
 /// Returns the prepared transaction that a commit ends, if there is one, and the time.
-fn commit(description: &str) -> Option<(Option<u32>, Timestamp)> {
+pub(crate) fn commit(description: &str) -> Option<(Option<u32>, Timestamp)> {
     let (prepared, rest) = match description.split_once(' ')? {
         ("COMMIT", rest) => (None, rest),
         ("COMMIT_PREPARED", rest) => {
@@ -249,7 +249,10 @@ fn commit(description: &str) -> Option<(Option<u32>, Timestamp)> {
 }
 
 /// Returns the words of one part of a commit's description.
-fn list<'a>(description: &'a str, name: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+pub(crate) fn list<'a>(
+    description: &'a str,
+    name: &str,
+) -> impl Iterator<Item = &'a str> + use<'a> {
     let part = description.split("; ").find_map(|it| it.strip_prefix(name)?.strip_prefix(':'));
     part.unwrap_or_default().split_whitespace()
 }

@@ -22,7 +22,8 @@ impl Server {
             false
         };
         let program = self.waldump(last.timeline, begin).args(last.files_from(begin));
-        let output = program.timeout(SEGMENT_READ_TIMEOUT).run_any(&mut on_line).await?;
+        let program = program.env("TZ", "UTC").timeout(SEGMENT_READ_TIMEOUT);
+        let output = program.run_any(&mut on_line).await?;
         let details = quoted(&output.tail);
         let has_ended = wal::last_read(&details).is_some() || details.contains(NOTHING_FOLLOWS);
         // The last segment may contain only a part of a record that begins in the previous one.

@@ -1,10 +1,14 @@
 //! Offers saved WAL to the recovery of a restore, without putting it into the archive.
 use std::fs;
+use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 
 use super::super::own_timeline::timeline_of;
+use crate::os::procfs::blocking;
 use crate::postgres::Server;
 use crate::postgres::datadir::remove::{make_data_dir, remove_durably};
+use crate::postgres::process::command::Program;
+use surus_pure::cluster::diverged_wal::lost_rows::{Lost, Transactions};
 use surus_pure::problem::{Problem, ResultExt};
 
 /// The directory in the restored data. Backups and copies skip names with this prefix.
@@ -31,6 +35,36 @@ impl Server {
             true => Ok(()),
             false => self.files().write_private_bytes(&path, contents),
         }
+    }
+
+    /// Returns the lost transactions in the staged files. This call does not block.
+    ///
+    /// pg_waldump writes to a file, because a commit with many subtransactions is a longer line
+    /// than a command's output may have.
+    pub(crate) async fn staged_transactions(
+        &self,
+        timeline: u32,
+        lost: Lost,
+    ) -> Result<Transactions, Problem> {
+        let (dir, server) = (self.staging_dir(), self.clone());
+        let records = dir.join("transactions.txt");
+        let shell = Program::new("/bin/sh", &self.state_dir, self.run_as.as_ref());
+        let dump = shell.args(["-c", r#"exec "$@" > "$0""#]).arg(&records);
+        let dump = dump.arg(self.program("pg_waldump")).arg("--path").arg(&dir);
+        let range = [format!("--timeline={timeline}"), format!("--start={}", lost.fork)];
+        let dump = dump.arg("--rmgr=Transaction").args(range).env("LC_ALL", "C").env("TZ", "UTC");
+        // The end of the WAL is an error for pg_waldump.
+        let output = dump.run_any(&mut |_, _| true).await?;
+        let read = move || {
+            let mut found = Transactions::default();
+            let file = server.files().at(&records, || fs::File::open(&records))?;
+            for line in BufReader::new(file).split(b'\n') {
+                found.read(&String::from_utf8_lossy(&line?));
+            }
+            Ok::<_, io::Error>(found)
+        };
+        let found = blocking(read).await?.context("could not read the lost transactions")?;
+        if found.is_complete(lost) { Ok(found) } else { Err(output.failure("pg_waldump")) }
     }
 
     /// Makes a restore_command read the staged files first, if there are any.

@@ -4,7 +4,7 @@
 //! precedes it in the text.
 use super::copies::{self, SecondCopy, check_successor, running};
 use crate::api::snapshot::Snapshot;
-use crate::cluster::cutover::{Cutover, Stage, Step};
+use crate::cluster::cutover::{Cutover, Restore, Stage, Step};
 use crate::cluster::rollout::readiness::is_strict;
 use crate::quoting::ctl;
 
@@ -30,6 +30,7 @@ pub(super) fn of_stage(snapshot: &Snapshot, record: &Cutover) -> Option<String> 
         ),
         Stage::Returning => return None,
         _ if is_down => format!("start {actor}, or {cancel}"),
+        Stage::Ready if record.restore().is_some_and(Restore::is_lost) => cancel,
         Stage::Ready if check_successor(snapshot, actor).is_err() => cancel,
         Stage::Ready => either(record, switch(snapshot, record, "--switch"), Some(cancel)),
         _ if needs_leader && snapshot.view.cluster.lease.is_none() => {

@@ -28,7 +28,8 @@ pub(super) fn of(snapshot: &Snapshot, step: &Step) -> Plan {
         (_, None) => return Plan::default(),
     };
     let mut plan = Plan { member: member.clone(), steps, ..Plan::default() };
-    let restores = matches!(step, Step::Start { job: Job::Restore(it), .. } if !it.is_drill);
+    let restores =
+        matches!(step, Step::Start { job: Job::Restore(it), .. } if !it.is_drill && !it.is_lost());
     if restores || matches!(step, Step::Accept | Step::Undo) {
         plan.warnings = losses::of_consumers(&survey, *step == Step::Undo);
     }
@@ -76,6 +77,10 @@ fn restore(survey: &Survey, member: &str, goal: &str, restore: &Restore) -> Vec<
     }
     match () {
         () if restore.is_drill => steps.push(format!("delete the result; {member} rejoins")),
+        () if restore.is_lost() => {
+            steps.push(format!("export the rows of those commits to files on {member}"));
+            steps.push("wait for --cancel; the primary is not affected".into());
+        }
         () if restore.switch => steps.extend(switch(survey, member, "after the target")),
         () => steps.push("wait for --switch or --cancel; the primary is not affected".into()),
     }

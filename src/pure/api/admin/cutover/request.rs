@@ -9,6 +9,7 @@ use crate::api::admin::fields;
 use crate::cluster::backups::Listing;
 use crate::cluster::cutover::purpose::{BeforeDrop, Purpose};
 use crate::cluster::cutover::{Cutover, Job, Restore, Stage, Step, Target, TargetKind, Upgrade};
+use crate::cluster::diverged_wal::lost_rows::{Lost, NO_SWITCH};
 use crate::config::section::restore::BUILT_IN;
 use crate::postgres::wal::lsn::Lsn;
 use crate::problem::Problem;
@@ -23,6 +24,8 @@ const TARGETS: [(&str, TargetKind); 4] = [
 ];
 const RESTORE_KEYS: [&str; 7] =
     ["exclusive", "timeline", "member", "method", "backup", "overwrite", "drain"];
+/// The other keys of a restore that is not a drill.
+const PURPOSE_KEYS: [&str; 3] = ["switch", "before_drop", "lost"];
 /// PostgreSQL's limit for the name of a restore point, in bytes.
 const NAME_BYTES_MAX: usize = 63;
 
@@ -60,7 +63,7 @@ impl Request {
     /// in the databases that it affects.
     pub fn needs_inventory(&self) -> bool {
         let abandons_commits = match &self.action {
-            Action::Restore(wanted) => !wanted.restore.is_drill,
+            Action::Restore(wanted) => !wanted.restore.is_drill && !wanted.restore.is_lost(),
             Action::Upgrade(_) => false,
             Action::Control(step) => matches!(step, Step::Accept | Step::Undo),
         };
@@ -143,7 +146,7 @@ pub fn parse(body: &Map<String, Value>, now: Timestamp) -> Result<Request, Answe
     let control = |step| check_keys(&["operation"]).map(|()| Action::Control(step));
     let action = match text(body, "action")?.as_deref() {
         Some("restore") => {
-            check_keys(&[&restore_keys[..], &["switch", "before_drop"], &drops::KEYS].concat())?;
+            check_keys(&[&restore_keys[..], &PURPOSE_KEYS, &drops::KEYS].concat())?;
             Action::Restore(restore(body, false, now)?)
         }
         Some("verify") => {
@@ -199,7 +202,7 @@ fn restore(
     }
     let Ok([target]) = <[Target; 1]>::try_from(targets) else {
         return Err(invalid(
-            "exactly one of to_time, to_lsn, to_xid, to_name and before_drop is required",
+            "exactly one of to_time, to_lsn, to_xid, to_name, before_drop and lost is required",
         ));
     };
     let (method, exclusive) = (text(body, "method")?, is_set(body, "exclusive")?);
@@ -234,8 +237,12 @@ fn purpose(body: &Map<String, Value>, now: Timestamp) -> Result<Option<(Purpose,
     let has = |key: &str| body.get(key).is_some_and(|value| !value.is_null());
     let Some(table) = text(body, "before_drop")? else {
         let stray = drops::KEYS.into_iter().find(|key| has(key));
-        return stray.map_or(Ok(None), |key| Err(invalid(format!("{key} needs before_drop"))));
+        return stray
+            .map_or_else(|| lost(body), |key| Err(invalid(format!("{key} needs before_drop"))));
     };
+    if is_set(body, "lost")? {
+        return Err(invalid("lost and before_drop exclude each other"));
+    }
     if has("timeline") {
         return Err(invalid("before_drop searches the present history, so it takes no timeline"));
     }
@@ -246,6 +253,16 @@ fn purpose(body: &Map<String, Value>, now: Timestamp) -> Result<Option<(Purpose,
     let Search { period, database, .. } = drops::search(body, now)?;
     let wanted = BeforeDrop { table, database, period, candidates: Vec::new() };
     Ok(Some((Purpose::BeforeDrop(wanted), Target::of_time(period.since))))
+}
+
+/// Returns the purpose of the key `lost`. The member that accepts the request finds the commits.
+fn lost(body: &Map<String, Value>) -> Result<Option<(Purpose, Target)>, Answer> {
+    match () {
+        () if !is_set(body, "lost")? => Ok(None),
+        () if is_set(body, "switch")? => Err(invalid(NO_SWITCH)),
+        () if is_set(body, "exclusive")? => Err(invalid("exclusive does not apply to lost")),
+        () => Ok(Some((Purpose::Lost(Lost::default()), Target::default()))),
+    }
 }
 
 /// Returns the target in the spelling that PostgreSQL and the backup tools read alike.
