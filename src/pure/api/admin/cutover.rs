@@ -144,8 +144,8 @@ fn choose_member<'a>(
 /// Returns the restore with the timeline that its recovery follows.
 fn with_history(survey: &Survey, wanted: &RestoreRequest) -> Result<Restore, String> {
     let (cluster, mut restore) = (survey.cluster, wanted.restore.clone());
+    let reports = Vec::from_iter(survey.facts.values().copied());
     if restore.is_lost() {
-        let reports = Vec::from_iter(survey.facts.values().copied());
         let (timeline, lost) = lost_rows::choose(cluster, wanted.timeline, &reports)?;
         restore.set_lost(lost);
         return Ok(Restore { timeline, ..restore });
@@ -162,7 +162,11 @@ fn with_history(survey: &Survey, wanted: &RestoreRequest) -> Result<Restore, Str
     if timeline > current.max(recorded) {
         return Err(format!("timeline {timeline} is unknown; see `surus ctl history`"));
     }
-    Ok(Restore { timeline, ..restore })
+    restore.timeline = timeline;
+    Ok(match timeline_choice::end_of_saved(cluster, &restore, &reports) {
+        Some(target) => Restore { target, exclusive: false, ..restore },
+        None => restore,
+    })
 }
 
 fn start_restore(snapshot: &Snapshot, wanted: &RestoreRequest) -> Result<Step, String> {

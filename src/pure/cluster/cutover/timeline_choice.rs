@@ -187,6 +187,21 @@ fn choices(doubt: &str, current: Option<u32>, others: &[Abandoned]) -> String {
     format!("{doubt}; add {}", all.join(" or "))
 }
 
+/// Returns the last lost commit as the target, if `restore` asks for a later time on a timeline that
+/// a failover has ended. Recovery would fail, because it stops only before a later commit.
+pub(crate) fn end_of_saved(
+    cluster: &ClusterState,
+    restore: &Restore,
+    reports: &[&Facts],
+) -> Option<Target> {
+    let target = Some(&restore.target).filter(|it| it.kind == TargetKind::Time)?;
+    let (_, save) = for_restore(cluster, restore.timeline, reports.iter().copied())?;
+    let commits = save.commits.filter(|_| save.was_primary)?;
+    let (time, [_, last]) = (target.value.parse::<Timestamp>().ok()?, commits.period?);
+    let includes_all = last < time || last == time && !restore.exclusive;
+    includes_all.then(|| Target { kind: TargetKind::Lsn, value: commits.last.to_string() })
+}
+
 /// Returns the warnings about the history that `restore` follows, for its plan. `reports` are those
 /// of the reachable members.
 pub(crate) fn warnings(

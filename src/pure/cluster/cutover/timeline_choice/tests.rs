@@ -4,7 +4,7 @@ use serde_json::json;
 use super::*;
 use crate::cluster::cutover::Upgrade;
 use crate::cluster::cutover::tests::{restore_steps, take, three};
-use crate::cluster::diverged_wal::saved::SavedWal;
+use crate::cluster::diverged_wal::saved::{Commits, SavedWal};
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::state::events::Event;
 
@@ -179,6 +179,35 @@ fn commits_lost_in_next_failover_are_named() {
     assert!(warned(&past, 5, 2) && !warned(&past, 15, 2) && !warned(&past, 5, 1));
     past.0.losses[0].found = Some(Found { member: "n1".into(), commits: 0 });
     assert!(!warned(&past, 5, 2));
+}
+
+#[test]
+fn time_after_last_lost_commit_is_replaced_by_that_commit() {
+    let cluster = Past::new().promote(10, 2, &[(1, 0x100)]).0;
+    let save = SavedWal {
+        system_identifier: cluster.system_identifier().expect("the cluster exists").into(),
+        timeline: 1,
+        fork: Some(Switch { timeline: 1, at: Lsn(0x100) }),
+        was_primary: true,
+        commits: Some(Commits {
+            count: 1,
+            last: Lsn(0x200),
+            period: time(5).parse().ok().map(|it| [it; 2]),
+        }),
+        ..SavedWal::default()
+    };
+    let saver = Facts { saved_wal: Some(vec![save].into()), ..Facts::default() };
+    let end = |second, timeline, exclusive| {
+        let target = target(TargetKind::Time, &time(second));
+        end_of_saved(
+            &cluster,
+            &Restore { target, timeline, exclusive, ..Restore::default() },
+            &[&saver],
+        )
+    };
+    let last = Some(target(TargetKind::Lsn, "0/200"));
+    assert!(end(5, 1, false) == last && end(6, 1, true) == last);
+    assert_eq!([end(4, 1, false), end(5, 1, true), end(6, 2, false)], [None, None, None]);
 }
 
 #[test]
