@@ -177,7 +177,6 @@ fn maintenance_is_not_listed_and_bad_input_leaves_replicas_in_service() {
     let schema = "CREATE TABLE t (id int PRIMARY KEY, note text); CREATE INDEX i ON t (note); \
         CREATE TABLE gone (id int); CREATE TABLE twice (id int); INSERT INTO twice VALUES (1)";
     let Some((cluster, leader)) = start(Tool::Script, Spec::steady(), schema) else { return };
-    let since = now(&cluster, leader);
     for statement in [
         "VACUUM FULL t",
         "CLUSTER t USING i",
@@ -189,9 +188,11 @@ fn maintenance_is_not_listed_and_bad_input_leaves_replicas_in_service() {
         "CREATE TEMP TABLE scratch (id int); DROP TABLE scratch",
         "BEGIN; DROP TABLE t; ROLLBACK",
     ] {
+        let since = now(&cluster, leader);
         run(&cluster, leader, statement);
         assert_eq!(list(&cluster, leader, &since), Vec::<Value>::new(), "{statement}");
     }
+    let since = now(&cluster, leader);
     let refusal = |words: &[&str], wanted: &str| {
         let output = before_drop(&cluster, leader, 1, words);
         assert!(output.contains(wanted), "{output}");
@@ -222,4 +223,46 @@ fn maintenance_is_not_listed_and_bad_input_leaves_replicas_in_service() {
     refusal(&["t", "--since", "1h"], "the WAL covers only the time since");
     let output = ctl(&cluster, leader, 0, &["restore", "--list-drops"]);
     assert!(output.contains("earlier commits could not be searched") && output.contains("OID"));
+}
+
+/// The records of both transactions precede the segment at which the search begins.
+#[test]
+fn long_transactions_are_classified_and_restore_outlives_crash() {
+    let schema = "CREATE TABLE emptied AS SELECT 1 AS id; CREATE TABLE rewritten AS SELECT 1 AS id";
+    let Some((mut cluster, leader)) = start(Tool::Script, Spec::steady(), schema) else { return };
+    run(&cluster, leader, "BEGIN; TRUNCATE emptied; PREPARE TRANSACTION 'a'");
+    run(
+        &cluster,
+        leader,
+        "BEGIN; ALTER TABLE rewritten ALTER id TYPE int8; PREPARE TRANSACTION 'b'",
+    );
+    archive_current_segment(&cluster, leader);
+    run(&cluster, leader, "INSERT INTO acked VALUES (1)");
+    std::thread::sleep(std::time::Duration::from_secs(31));
+    let since = now(&cluster, leader);
+    for statement in ["CREATE TABLE a (); CREATE TABLE b ()", "DROP TABLE a", "DROP TABLE b"] {
+        run(&cluster, leader, statement);
+    }
+    run(&cluster, leader, "COMMIT PREPARED 'b'");
+    run(&cluster, leader, "COMMIT PREPARED 'a'");
+    let listed = list(&cluster, leader, &since);
+    assert_eq!((listed.len(), &listed[2]["truncated"][0]["name"]), (3, &json!("public.emptied")));
+
+    let k = cluster.others(leader)[0];
+    let body = json!({"action": "restore", "before_drop": "emptied", "since": since, "drain": 0,
+        "member": cluster.nodes[k].name});
+    let response = http::post(&cluster.nodes[leader].rest(), "/cutover", &body.to_string());
+    assert_eq!(response.as_ref().map(|it| it.0), Some(202), "{response:?}");
+    wait_until("the first pause", 120, || cluster.nodes[k].log_count("(candidate 1 of") == 1);
+    cluster.nodes[k].kill();
+    cluster.start(k);
+    wait_until("the result", 120, || progress(&cluster, leader)["state"] == "ready");
+    assert_eq!(progress(&cluster, leader)["findings"]["table"]["rows"], 1);
+
+    ctl(&cluster, leader, 0, &["restore", "--switch", "--force"]);
+    assert_eq!(cluster.nodes[k].sql("SELECT count(*) FROM emptied").as_deref(), Some("1"));
+    ctl(&cluster, k, 0, &["restore", "--finish", "--force"]);
+    cluster.wait_settled(120);
+    let output = ctl(&cluster, k, 0, &["restore", "--list-drops", "--since", &since]);
+    assert!(output.contains("switched to other data") && !output.contains("emptied"), "{output}");
 }

@@ -25,8 +25,8 @@ use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// How long before the period the search begins. PostgreSQL repeats all exclusive locks in the WAL
-/// every 15 s, so a transaction that began even earlier is noticed.
-const MARGIN: SignedDuration = SignedDuration::from_secs(20);
+/// every 15 to 25 s, so a transaction that began even earlier is noticed.
+const MARGIN: SignedDuration = SignedDuration::from_secs(30);
 /// The factor by which the margin grows for such a transaction.
 const MARGIN_GROWTH: i32 = 16;
 /// The most commits that a search keeps in memory.

@@ -48,7 +48,7 @@ pub fn commands(source: Source, fate: Fate, objects: &[Object], file: &str) -> V
     // Within double quotes, no character of a pattern is special.
     let pattern = |schema: &str, name: &str| format!("{}.{}", identifier(schema), identifier(name));
     let data_only = if fate == Fate::Truncated { "--data-only" } else { "" };
-    let mut dump = source.command("pg_dump").flags(data_only).option("-f", file);
+    let mut dump = source.command("pg_dump").flags(data_only);
     let (mut functions, mut statements) = (Vec::new(), Vec::new());
     for object in objects {
         match object {
@@ -59,14 +59,22 @@ pub fn commands(source: Source, fate: Fate, objects: &[Object], file: &str) -> V
             Object::Function(oid) => {
                 let psql = source.command("psql").flags("-XAtq -c 'SET search_path = pg_catalog'");
                 functions
-                    .push(psql.option("-c", format!("SELECT pg_get_functiondef({oid}) || ';'")));
+                    .push(psql.option("-c", format!("SELECT pg_get_functiondef({oid}) || $$;$$")));
             }
             Object::Statement(text) => {
-                statements.push(CommandLine::new("printf").operand(r"%s\n").operand(text));
+                statements.push(print(text));
             }
         }
     }
-    let appended = functions.iter().chain(&statements);
-    let appended = appended.map(|command| format!("{command} >> {}", shell_word(file)));
-    [dump.to_string()].into_iter().chain(appended).collect()
+    // pg_dump does not order partitions by their foreign keys, and triggers must not fire again.
+    let first = (fate == Fate::Truncated).then(|| print("SET session_replication_role = replica;"));
+    let all = first.into_iter().chain([dump]).chain(functions).chain(statements);
+    let operators = std::iter::once(">").chain(std::iter::repeat(">>"));
+    all.zip(operators)
+        .map(|(it, operator)| format!("{it} {operator} {}", shell_word(file)))
+        .collect()
+}
+
+fn print(line: &str) -> CommandLine {
+    CommandLine::new("printf").operand(r"%s\n").operand(line)
 }

@@ -199,6 +199,6 @@ fn names_stay_text_in_export() {
     let commands = export::commands(source, Fate::Dropped, &objects, &file);
     let words = Vec::from_iter(commands.iter().filter_map(|it| shlex::split(it)));
     let pattern = r#""s"."../it's ""$(x)"" *""#;
-    assert_eq!(words[0][7..], ["-d", "dbname='host=x'", "-f", &file, "-t", pattern]);
+    assert_eq!(words[0][7..], ["-d", "dbname='host=x'", "-t", pattern, ">", &file]);
     assert_eq!(words[1], ["printf", r"%s\n", name, ">>", &file]);
 }

@@ -164,3 +164,6 @@ pub(super) fn candidates(wanted: &BeforeDrop, found: Found) -> Result<Vec<DropCo
     }
     Ok(commits)
 }
+
+#[cfg(test)]
+mod tests;
