@@ -7,7 +7,7 @@
 # Without --target-tli, Barman copies only the WAL of the backup's timeline, which ends at the next change of primary.
 #
 # The new cluster archives to the same Barman server, so it must replace the backup's origin. If the origin remains in
-# use, follow "Clone a cluster" in ../backup.md, and omit the archive settings under `dcs`.
+# use, follow ../clones.md, and omit the archive settings under `dcs`.
 scope: batman
 name: pg1
 restapi:

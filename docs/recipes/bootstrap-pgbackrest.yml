@@ -8,7 +8,7 @@
 # ../reference/hooks.md explains the method's keys.
 #
 # The new cluster archives to the same stanza, so it must replace the backup's origin. If the origin remains in
-# use, follow "Clone a cluster" in ../backup.md, and omit the archive settings under `dcs`.
+# use, follow ../clones.md, and omit the archive settings under `dcs`.
 scope: batman
 name: pg1
 restapi:
