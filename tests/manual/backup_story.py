@@ -1,8 +1,9 @@
-"""A cluster sets up pgBackRest, is restored to a point in time, and is cloned."""
+"""A cluster sets up pgBackRest, is cloned, gets lost rows and a dropped table back, and is restored to a time."""
 
 import time
 
-from cluster_story import make_primary, members, start_cluster
+from cluster_story import make_primary, members, start_cluster, stop_sending
+from excerpt import TABLE
 from hosts import Host, Lab, wait_until
 from pages import DOCS, Command, Manual
 
@@ -43,6 +44,39 @@ def clone(manual: Manual, lab: Lab, pg1: Host) -> None:
     manual.report(log, t1, *steps, "cluster initialized")
 
 
+def discard_restore(pg1: Host) -> None:
+    pg1.run("surus ctl restore --cancel --force")
+    pg1.wait("streaming=2")
+
+
+def return_dropped_table(manual: Manual, pg1: Host, pg2: Host) -> None:
+    heading = "A table was dropped"
+    pg2.sql("CREATE TABLE invoices AS SELECT generate_series(1, 500) AS id; CREATE VIEW unpaid AS TABLE invoices")
+    since = pg2.sql("SELECT date_trunc('second', now())")
+    pg2.sql("DROP TABLE invoices CASCADE")
+    manual.command(PAGE, heading, "--list-drops").show(pg1, TABLE)
+    start = manual.command(PAGE, heading, "--before-drop").using("'.*'", f"'{since}'")
+    show_when_accepted(start, pg1, "^Table", "^To write", "^Next")
+    discard_restore(pg1)
+
+
+def export_lost_rows(manual: Manual, pg1: Host, pg2: Host, pg3: Host) -> None:
+    """The primary pg2 loses power with three commits that did not wait for a standby."""
+    pg2.sql("CREATE TABLE payments (id int)")
+    for replica in (pg1, pg3):
+        stop_sending(pg2, replica)
+    pg2.sql("SET synchronous_commit = local;\n" + "INSERT INTO payments VALUES (1);\n" * 3)
+    pg2.power_off()
+    wait_until("the failover", lambda: "f" in [it.sql("SELECT pg_is_in_recovery()") for it in (pg1, pg3)])
+    pg2.power_on()
+    pg1.wait("streaming=2")
+    manual.report(manual.command("after-a-failover.md", "Saved WAL", "why"), pg1, "^Saved WAL")
+    lost = manual.command("after-a-failover.md", "Get the lost rows back", "--lost")
+    show_when_accepted(lost, pg1, "^Exported", "^Not exported", "^Next")
+    discard_restore(pg1)
+    make_primary(pg2)
+
+
 def restore(manual: Manual, pg1: Host, pg2: Host) -> None:
     heading = "Restore to a point in time"
     pg2.sql("CREATE TABLE orders (id int)")
@@ -56,7 +90,7 @@ def restore(manual: Manual, pg1: Host, pg2: Host) -> None:
 
 
 def run(manual: Manual, lab: Lab) -> None:
-    pg1, pg2, _ = hosts = lab.add_cluster(manual.command("first-cluster.md", "Create the cluster", "init").text)
+    pg1, pg2, pg3 = hosts = lab.add_cluster(manual.command("first-cluster.md", "Create the cluster", "init").text)
     for host in hosts:
         use_repository(host)
     start_cluster(hosts)
@@ -67,4 +101,6 @@ def run(manual: Manual, lab: Lab) -> None:
     listing.show(pg1, "^Last backup", "^Recoverable", "^Backups")
     show_when_accepted(manual.command(PAGE, "Test the backups", "--verify"), pg1, "^Plan", "^Success")
     pg1.wait("streaming=2")
+    return_dropped_table(manual, pg1, pg2)
+    export_lost_rows(manual, pg1, pg2, pg3)
     restore(manual, pg1, pg2)

@@ -16,6 +16,7 @@ VARYING = [
     (r"\b\d+(?:\.\d+)? (?:ms|s|min)\b", "DURATION"),
     (r"\b[0-9A-F]+/[0-9A-F]+\b", "LSN"),
     (r"\b\d+(?:\.\d+)? (?:bytes|B|kB|[KMG]iB)\b", "SIZE"),
+    (r"(?<=OID )\d+|(?<=transaction )\d+|(?<=timeline-)[\da-f-]+", "ID"),
     (r"\b\d+(?= commits| events| simulated s| of pg\d's commits)", "COUNT"),
     # The results of a simulation.
     (r"DURATION to DURATION", "DURATION"),
