@@ -40,6 +40,8 @@ pub use shutdown::{ship_wal, stop};
 const PG_CTL_POLL_WAIT: Duration = Duration::from_millis(250);
 /// Maximum wait for a `pg_ctl stop` that is delayed by a busy host.
 const PG_CTL_POLL_WAIT_MAX: Duration = Duration::from_secs(3);
+/// `pg_ctl restart` can fail one start with its stop, and another with its own start.
+const INTERFERENCES_MAX: u32 = 2;
 /// Timeout for a child process to notice, at its first wait, that its postmaster has exited.
 const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -94,16 +96,26 @@ pub(super) async fn until_it_gives_way(context: &NodeContext) -> Problem {
     std::future::pending().await
 }
 
-/// Repeats a start that failed because another program, such as `pg_ctl restart`, started the
-/// server first. The second attempt finds that server and waits for it.
+/// Repeats a start that failed because `pg_ctl` stopped the server meanwhile, or because another
+/// program started the server first. The next attempt finds that server and waits for it.
 async fn start_or_adopt(context: &Rc<NodeContext>, start_as: StartAs) -> Result<Report, Problem> {
     let server = context.server()?;
-    let known = server.held.alive().map(|held| held.pid);
-    let started = start_or_await(context, start_as.clone()).await;
-    if started.is_ok() || !server.was_started_by_another(known).await {
-        return started;
+    for _ in 0..INTERFERENCES_MAX {
+        let known = server.held.alive().map(|held| held.pid);
+        let started = start_or_await(context, start_as.clone()).await;
+        if started.is_ok() {
+            return started;
+        }
+        // `pg_ctl restart` runs until its own server has started, so one of these checks sees it.
+        if blocking(is_pg_ctl_stopping).await? == Ok(true) {
+            tracing::info!("the start has failed while pg_ctl was stopping a server; trying again");
+            context.seen.borrow_mut().server.died_at = Some(tokio::time::Instant::now());
+        } else if server.was_started_by_another(known).await {
+            tracing::info!("another program has started PostgreSQL; taking over that server");
+        } else {
+            return started;
+        }
     }
-    tracing::info!("another program has started PostgreSQL; taking over that server");
     start_or_await(context, start_as).await
 }
 

@@ -162,11 +162,6 @@ fn manual_pg_ctl_stop_succeeds_and_server_restarts() {
     tool("pg_ctl", &["stop", "-D", &data, "-m", "fast", "-t", "90"]);
     wait_until("the server to be writable again", 30, || cluster.writable() == Some(0));
     assert_ne!(cluster.nodes[0].postmaster(), before);
-    // The daemon's start would fail if pg_ctl restarted the server before that start has ended.
-    wait_until("the end of the start", 30, || {
-        let status = http::get_json(&cluster.nodes[0].rest(), "/patroni").unwrap_or_default();
-        status["surus"]["node_state"] == "leading"
-    });
 
     let epoch = || cluster.nodes[0].dump().expect("a dump")["cluster"]["epoch"].as_u64();
     let (before, log) = (epoch().expect("an epoch"), format!("{data}/manual.log"));
