@@ -118,9 +118,7 @@ check_file_system() {
     wants "$1" || return 0
     if [ "$1" = btrfs ]; then
         package=btrfs-progs
-        # The reserve has no effect on a copy-on-write file system.
-        excluded='test(#admin::doctor::full_raft_disk_*) or test(#admin::doctor::full_disk_of_witness_*)'
-        wants btrfs-shutdown || excluded+=' or test(/power_/)'
+        wants btrfs-shutdown || excluded='test(/power_/)'
     fi
     install_programs
     command -v "mkfs.$1" >/dev/null || scripts/install-postgresql "$package"

@@ -3,13 +3,13 @@
 //! Space that is merely freed goes to whatever has filled the disk. Each database therefore
 //! allocates blocks beyond the end of its file before a commit needs them. If the disk is full, it
 //! takes them from the file [`RESERVE`], which the daemon refills when there is space again.
-//! This has no effect on a copy-on-write file system.
-use std::fs::File;
+//! That requires a file system that overwrites files in place, which btrfs does only on request.
+use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::{FallocateFlags, fallocate};
+use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatfs, ioctl_getflags, ioctl_setflags};
 use rustix::io::Errno;
 
 use crate::os::disk_space::DiskSpace;
@@ -23,6 +23,8 @@ const FREE_BYTES_MIN: u64 = 32 * MB;
 const STEP_BYTES: u64 = MB;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
+/// `BTRFS_SUPER_MAGIC`.
+const BTRFS: u32 = 0x9123_683e;
 
 /// Creates the reserve in `state_dir`, or restores its size if the disk has enough space.
 pub(crate) fn refill(state_dir: &Path) -> io::Result<()> {
@@ -49,6 +51,28 @@ pub(crate) fn lend(state_dir: &Path) -> io::Result<()> {
         && reserve.metadata()?.len() > RESERVE_BYTES / 2
     {
         shrink(&reserve)?;
+    }
+    Ok(())
+}
+
+/// Makes btrfs overwrite the files of `database` in place, so that a commit needs no new blocks.
+/// That turns its checksums off for them, but every record has its own.
+///
+/// Only an empty file accepts the attribute, so an existing one is replaced by a copy.
+/// Precondition: the caller holds the database's lock, and has opened none of its files.
+pub(super) fn overwrite_in_place(database: &Path) -> io::Result<()> {
+    let dir = File::open(database)?;
+    if fstatfs(&dir)?.f_type as u32 != BTRFS {
+        return Ok(());
+    }
+    ioctl_setflags(&dir, ioctl_getflags(&dir)? | IFlags::NOCOW)?;
+    let copy = database.join("copy");
+    for path in ["db", "acknowledged"].map(|name| database.join(name)) {
+        if path.try_exists()? && !ioctl_getflags(File::open(&path)?)?.contains(IFlags::NOCOW) {
+            let copied = fs::copy(&path, &copy).and_then(|_| File::open(&copy)?.sync_all());
+            copied.inspect_err(|_| drop(fs::remove_file(&copy)))?;
+            fs::rename(&copy, &path)?;
+        }
     }
     Ok(())
 }
