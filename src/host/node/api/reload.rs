@@ -10,6 +10,7 @@ use crate::log::{self, redact};
 use crate::node::{NodeContext, config_files, takeover, watchdog};
 use crate::os::procfs::blocking;
 use crate::peer::Access;
+use crate::postgres::client::owner::hasten_logins;
 use crate::postgres::{Connection, Server};
 use surus_pure::config::reload_diff::{Change, Effect, change, is_failure};
 use surus_pure::config::{Config, Fault, Raft};
@@ -88,6 +89,7 @@ async fn load_and_apply(context: &Rc<NodeContext>) -> Result<Vec<String>, Proble
 /// Ends the delays of the work that has failed with the previous configuration.
 fn announce(context: &NodeContext) {
     context.seen.borrow_mut().reloads += 1;
+    hasten_logins();
     context.wake.poll.notify_one();
     context.wake.cycle.notify_one();
 }

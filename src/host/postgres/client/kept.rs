@@ -14,7 +14,9 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Backoff after a refused login. It doubles with each refusal, from the minimum to the maximum.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The maximum if the server lacks a resource, or if clients wait for this member (P10).
+const URGENT_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Kept {
     to: Connection,
@@ -28,8 +30,14 @@ pub(crate) struct Kept {
 
 struct Refused {
     reason: Refusal,
-    until: Instant,
+    at: Instant,
     backoff: Duration,
+}
+
+impl Refused {
+    fn hasten(&mut self) {
+        self.backoff = self.backoff.min(URGENT_BACKOFF_MAX);
+    }
 }
 
 impl Kept {
@@ -64,18 +72,25 @@ impl Kept {
         opened.unwrap_or_else(|| Err(login_timeout(&self.to)))
     }
 
+    /// Shortens the current backoff, unless a login is in progress.
+    pub(crate) fn hasten(&self) {
+        if let Ok(mut refused) = self.refused.try_lock() {
+            refused.iter_mut().for_each(Refused::hasten);
+        }
+    }
+
     async fn log_in(&self, refused: &mut Option<Refused>) -> Result<Arc<Session>, Refusal> {
         if let Some(session) = self.current() {
             return Ok(session);
         }
-        if let Some(refused) = refused.as_ref().filter(|it| Instant::now() < it.until) {
+        if let Some(refused) = refused.as_ref().filter(|it| it.at.elapsed() < it.backoff) {
             return Err(refused.reason.clone());
         }
         let opened = Box::pin(Session::open_shared(&self.to, self.name, LOGIN_TIMEOUT)).await;
         let backoff = refused.take().map_or(BACKOFF_MIN, |it| (it.backoff * 2).min(BACKOFF_MAX));
         let reason = opened.as_ref().err().filter(|reason| reason.is_denied()).cloned();
-        *refused =
-            reason.map(|reason| Refused { reason, until: Instant::now() + backoff, backoff });
+        *refused = reason.map(|reason| Refused { reason, at: Instant::now(), backoff });
+        refused.iter_mut().filter(|it| it.reason.is_transient()).for_each(Refused::hasten);
         let session = Arc::new(opened?);
         session.run(&self.setup).await.map_err(Refusal::Failed)?;
         self.session.send_replace(Some(session.clone()));
@@ -92,18 +107,27 @@ mod tests {
     use super::*;
     use crate::postgres::testing::refusing_server;
 
+    async fn backoffs(code: &'static str, is_urgent: bool) -> Vec<u128> {
+        let kept = Kept::new(&refusing_server(code).await, "test", String::new());
+        let mut backoffs = Vec::new();
+        for _ in 0..9 {
+            assert!(kept.get().await.is_err_and(|reason| reason.is_denied()));
+            if is_urgent {
+                kept.hasten();
+            }
+            let mut refused = kept.refused.lock().await;
+            let refused = refused.as_mut().expect("the refusal is recorded");
+            refused.at -= refused.backoff;
+            backoffs.push(refused.backoff.as_millis());
+        }
+        backoffs
+    }
+
     /// A longer backoff would leave the node without facts for minutes after the cause is fixed.
     #[tokio::test]
     async fn login_backoff_is_bounded() {
-        let kept = Kept::new(&refusing_server("28P01").await, "test", String::new());
-        let mut backoffs = Vec::new();
-        for _ in 0..6 {
-            assert!(kept.get().await.is_err_and(|reason| reason.is_denied()));
-            let mut refused = kept.refused.lock().await;
-            let refused = refused.as_mut().expect("the refusal is recorded");
-            refused.until = Instant::now();
-            backoffs.push(refused.backoff.as_millis());
-        }
-        assert_eq!(backoffs, [100, 200, 400, 800, 1000, 1000]);
+        assert_eq!(backoffs("28P01", false).await[3..], [800, 1600, 3200, 6400, 10_000, 10_000]);
+        assert_eq!(backoffs("28P01", true).await[8], 1000);
+        assert_eq!(backoffs("53300", false).await[8], 1000);
     }
 }

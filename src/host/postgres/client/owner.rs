@@ -115,6 +115,14 @@ pub(crate) fn close_sessions() {
     OWNER.set(None);
 }
 
+/// Shortens the wait after a refused login.
+pub(crate) fn hasten_logins() {
+    if let Some(owner) = OWNER.with_borrow(Clone::clone) {
+        owner.heartbeat.hasten();
+        owner.work.hasten();
+    }
+}
+
 /// Returns the monitoring session if it is open. A statement that waits in it delays a failover.
 pub fn session() -> Option<Arc<Session>> {
     usable(OWNER.with_borrow(Clone::clone)?.urgent())
