@@ -263,7 +263,7 @@ fn promotion() {
     Case {
         environment: "promotion_fails_ms: [40000, END]",
         faults: &[LEADER_LOST],
-        resumption: Resumption::Within(DELAY_MS_MAX),
+        resumption: Resumption::Within(30_000),
         ..OUTAGE
     }
     .check();

@@ -225,6 +225,11 @@ pub struct InitializeFailure {
 }
 
 impl ClusterState {
+    /// Returns the newest timeline that a leader is known to have started.
+    pub(crate) fn last_timeline(&self) -> u32 {
+        self.timelines.newest().unwrap_or(1).max(self.status.timeline)
+    }
+
     /// Returns the current or last restore or major upgrade.
     pub fn cutover(&self) -> Option<&Cutover> {
         self.cutover.as_deref()

@@ -213,18 +213,28 @@ fn no_lease(snapshot: &Snapshot) -> Outage {
     let decision = undecided(cluster);
     let forced = contest.best_on_request();
     let forced = forced.map(|name| format!("`{}`", ctl("failover").option("--candidate", name)));
-    // An election that refuses no eligible member is waiting for one with more WAL.
+    // An election that refuses no eligible member is waiting for one with more WAL, or for a retry.
     let waiting = decision.filter(|it| it.candidates().any(|it| it.outcome == "eligible"));
     let superseded = contest.candidates.iter().filter_map(|it| it.fresh);
     let peer =
         cluster.peer().filter(|_| superseded.clone().any(|it| cluster.is_superseded_for(it)));
     let stopped = cluster.takeover().map(|takeover| taken_over(cluster, takeover, &contest));
+    let has_failed = |name: &str| {
+        superseded.clone().any(|it| it.name == name && it.failed_timeline > cluster.last_timeline())
+    };
     let (description, remedy) = match (contest.first_choice(), waiting) {
         _ if stopped.is_some() => stopped.unwrap_or_default(),
         _ if peer.is_some() => other_site_writes(&peer.unwrap_or_default()),
         _ if !cluster.may_grant() => {
             let forced = forced.map(|command| format!(", or {command}")).unwrap_or_default();
             ("the cluster is paused".into(), format!("run `surus ctl resume`{forced}"))
+        }
+        (Some(name), Some(waiting)) if has_failed(name) => {
+            let retry = ctl("failover").option("--candidate", name);
+            (
+                waiting.reason.clone(),
+                format!("fix the error in the log of {name}, and run `{retry}`"),
+            )
         }
         (Some(_), Some(waiting)) => (waiting.reason.clone(), remedy_for_wait(&contest, forced)),
         (Some(_), None) => ("an election is in progress".into(), "wait".into()),

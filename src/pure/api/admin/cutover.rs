@@ -151,7 +151,7 @@ fn with_history(survey: &Survey, wanted: &RestoreRequest) -> Result<Restore, Str
         return Ok(Restore { timeline, ..restore });
     }
     let leader = survey.facts.get(&survey.leader).and_then(|facts| facts.sql.as_ref());
-    let recorded = cluster.timelines.newest().unwrap_or(1).max(cluster.status.timeline);
+    let recorded = cluster.last_timeline();
     let current = leader.map_or(recorded, |sql| sql.timeline);
     let in_use = || match restore.before_drop() {
         Some(_) => Ok(current),

@@ -260,7 +260,7 @@ impl ClusterState {
                 job: record.job.for_history(),
                 switches: record.switches + 1,
                 member: member.clone(),
-                left: self.timelines.newest().unwrap_or(1).max(self.status.timeline),
+                left: self.last_timeline(),
                 left_system_identifier: previous.clone(),
                 restored: record.timeline,
                 first: self.timeline + 1,

@@ -56,6 +56,15 @@ impl Previous {
 }
 
 impl Decision {
+    /// Withdraws the grant for now. The chosen member stays eligible, and waits for `awaited`.
+    pub(crate) fn postpone(&mut self, awaited: &str, reason: String) {
+        (self.winner, self.reason) = (None, reason);
+        for verdict in self.verdicts.iter_mut().filter(|it| it.outcome == "chosen") {
+            verdict.outcome = String::from("eligible");
+            verdict.rule = format!("waits for {awaited}");
+        }
+    }
+
     /// Returns the winner's verdict. The choice of the member that creates the cluster has none.
     pub(crate) fn chosen(&self) -> Option<&MemberVerdict> {
         self.verdicts.iter().find(|verdict| verdict.outcome == "chosen")

@@ -3,11 +3,13 @@
 //!
 //! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
 //! `shortfall` finds WAL that the best candidate lacks, `starting` waits for a member that has it,
+//! `failed_promotions` spaces out attempts that keep failing,
 //! and `initializer` chooses a member while the cluster does not exist yet. `ending` records how
 //! the previous lease ended, as a `LeaseEnd`, and `handover` lets a switchover collect the positions
 //! early.
 mod decide;
 pub mod ending;
+mod failed_promotions;
 pub(super) mod handover;
 mod holder_reports;
 mod initializer;
@@ -24,6 +26,7 @@ pub use decide::{another_can_lead, next_leader};
 pub use initializer::{Choice, Creation};
 pub use leader_seen::LeaderSeen;
 
+use self::failed_promotions::FailedPromotions;
 use self::starting::StartWait;
 use super::context::Context;
 use super::io::Outbox;
@@ -65,6 +68,8 @@ pub struct Election {
     /// The verdicts of the last decision without a winner, and its time.
     last_outcome: Option<(String, Millis)>,
     start_wait: StartWait,
+    /// Unlike the other fields, this one outlasts a lease.
+    failed_promotions: FailedPromotions,
 }
 
 /// One round of requests for current positions.
@@ -129,6 +134,7 @@ impl Election {
             collected_at: None,
             last_outcome: None,
             start_wait: StartWait::default(),
+            failed_promotions: FailedPromotions::default(),
         }
     }
 
@@ -255,6 +261,8 @@ impl Election {
         let (winner, mut decision) = decide::decide(ctx, gossip, seen, &answered);
         let wait = &mut self.start_wait;
         let winner = winner.filter(|id| !wait.delays(ctx, (gossip, seen), *id, &mut decision));
+        let mut waits = |facts| self.failed_promotions.delays(ctx, facts, &mut decision);
+        let winner = winner.filter(|id| !gossip.facts_of(*id).is_some_and(&mut waits));
         (winner, decision)
     }
 

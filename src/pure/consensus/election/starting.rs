@@ -79,16 +79,12 @@ impl StartWait {
         let has = if awaited.is_proven { "has" } else { "may have" };
         let state = if awaited.is_absent { "stopped or unreachable" } else { "starting" };
         let cause = format!("{name}, which {has} more WAL and is {state}");
-        decision.winner = None;
-        decision.reason = format!(
+        let reason = format!(
             "waiting for {cause}, for at most {} s (primary_start_timeout); `surus ctl failover` \
              ends the wait and discards that WAL",
             ctx.dynamic.primary_start_timeout_ms.max(awaited.limit_ms) / 1000
         );
-        for verdict in decision.verdicts.iter_mut().filter(|it| it.outcome == "chosen") {
-            verdict.outcome = String::from("eligible");
-            verdict.rule = format!("waits for {cause}");
-        }
+        decision.postpone(&cause, reason);
         true
     }
 }

@@ -21,6 +21,8 @@ const WINDOW_MS: Millis = 600_000;
 const ATTEMPTS_MAX: u64 = WINDOW_MS / 45_000 + 1;
 /// The same for attempts that may end an outage, which are 2 s apart (P10).
 const URGENT_ATTEMPTS_MAX: u64 = WINDOW_MS / 2_000 + 1;
+/// The same for requests to promote, which are 30 s apart.
+const PROMOTIONS_MAX: u64 = WINDOW_MS / 30_000 + 1;
 /// A node is inspected before its start, after its start and after its exit.
 const INSPECTIONS_PER_ATTEMPT: u64 = 3;
 /// An attempt needs a grant, a release, and up to two decisions that no member is eligible.
@@ -124,7 +126,7 @@ impl Window {
         // failed. That ID must not be used again (P2). One more promotion may be in progress.
         let is_request = |step: &Step| step.flow == Promote::ID && step.state == "promoting";
         let requests = self.operations.iter().filter(|(step, _)| is_request(step));
-        let limit = requests.map(|(_, count)| count).sum::<u64>() + 1;
+        let limit = requests.map(|(_, count)| count).sum::<u64>().min(PROMOTIONS_MAX) + 1;
         let unused = totals.unused_timelines.saturating_sub(self.at_start.unused_timelines);
         if unused > limit {
             return Some(format!("{unused} timeline IDs were reserved in vain (limit {limit})"));
