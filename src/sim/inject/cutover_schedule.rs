@@ -137,7 +137,8 @@ fn start(world: &mut World, request: Request) {
         _ => {
             let wanted =
                 BeforeDrop { candidates: vec![Default::default(); 3], ..Default::default() };
-            let purpose = (request == Request::BeforeDrop).then_some(Purpose::BeforeDrop(wanted));
+            let purpose =
+                (request == Request::BeforeDrop).then(|| Box::new(Purpose::BeforeDrop(wanted)));
             let options =
                 Restore { overwrite, is_drill, purpose, drain_ms: 500, ..Restore::default() };
             restore(world, replica, 5, options);

@@ -158,8 +158,8 @@ impl Source {
         }
         let Some(ini) = self.other_file(PGBOUNCER_INI)? else { return to.add_poolers() };
         let users = self.other_file(PGBOUNCER_USERS)?.unwrap_or_default();
-        let options = ini.lines().filter_map(|line| line.split_once('='));
-        let port = options.filter(|(key, _)| key.trim() == "listen_port").next_back();
+        let mut options = ini.lines().filter_map(|line| line.split_once('='));
+        let port = options.rfind(|(key, _)| key.trim() == "listen_port");
         to.ports.pooler = port.and_then(|it| it.1.trim().parse().ok()).or(Some(Ports::POOLER));
         to.add_server_files(&recipes::pgbouncer(&to.shared, &ini, &users)?);
         Ok(())

@@ -126,7 +126,7 @@ pub(super) async fn examine(
     job: &Restore,
 ) -> Result<Report, Problem> {
     let server = context.server()?;
-    let findings = match &job.purpose {
+    let findings = match job.purpose.as_deref() {
         Some(Purpose::BeforeDrop(wanted)) => {
             Findings::Table(dropped_table::examine(context, wanted).await?)
         }

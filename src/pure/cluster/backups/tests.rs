@@ -144,7 +144,7 @@ fn nothing_unknown_causes_a_refusal_or_a_choice() {
 #[test]
 fn period_of_a_search_for_a_drop_may_begin_before_every_backup() {
     let purpose = Some(Purpose::BeforeDrop(BeforeDrop::default()));
-    let search = Restore { purpose, ..at(1) };
+    let search = Restore { purpose: purpose.map(Box::new), ..at(1) };
     assert_eq!(chosen(listing(&[]), 2, &search).as_deref(), Ok(""));
     assert_refused(chosen(Listing::default(), 2, &search), "has no backup");
 }

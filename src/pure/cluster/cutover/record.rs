@@ -82,7 +82,7 @@ pub struct Restore {
     pub drain_ms: Millis,
     /// What the operator has asked for, if Surus has derived `target` from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub purpose: Option<Purpose>,
+    pub purpose: Option<Box<Purpose>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -233,7 +233,7 @@ impl Target {
 
 impl Restore {
     pub fn before_drop(&self) -> Option<&BeforeDrop> {
-        match &self.purpose {
+        match self.purpose.as_deref() {
             Some(Purpose::BeforeDrop(wanted)) => Some(wanted),
             Some(Purpose::Lost(_)) | None => None,
         }
@@ -241,19 +241,19 @@ impl Restore {
 
     /// Returns true if the restore recovers the commits that a failover has lost.
     pub fn is_lost(&self) -> bool {
-        matches!(self.purpose, Some(Purpose::Lost(_)))
+        matches!(self.purpose.as_deref(), Some(Purpose::Lost(_)))
     }
 
     /// Makes this a restore that ends with the last of the `lost` commits.
     pub fn set_lost(&mut self, lost: Lost) {
         self.target = Target { kind: TargetKind::Lsn, value: lost.last.to_string() };
-        self.purpose = Some(Purpose::Lost(lost));
+        self.purpose = Some(Box::new(Purpose::Lost(lost)));
     }
 
     /// Sets the result of the search. The method must restore a backup from before the first
     /// candidate, which therefore becomes the target.
     pub fn set_candidates(&mut self, candidates: Vec<DropCommit>) {
-        if let Some(Purpose::BeforeDrop(wanted)) = &mut self.purpose {
+        if let Some(Purpose::BeforeDrop(wanted)) = self.purpose.as_deref_mut() {
             self.target = match candidates.first() {
                 Some(first) => Target { kind: TargetKind::Lsn, value: first.lsn.to_string() },
                 None => Target::of_time(wanted.period.since),

@@ -62,7 +62,7 @@ fn restore(b: &mut Bytes) -> Restore {
         is_drill: b.flag(),
         creates_target: b.flag(),
         drain_ms: b.number(),
-        purpose: b.flag().then(|| Purpose::BeforeDrop(BeforeDrop::default())),
+        purpose: b.flag().then(|| Box::new(Purpose::BeforeDrop(BeforeDrop::default()))),
     }
 }
 

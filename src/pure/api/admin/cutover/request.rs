@@ -223,7 +223,7 @@ fn restore(
         is_drill,
         creates_target,
         drain_ms: duration(body, "drain")?.unwrap_or(5_000),
-        purpose,
+        purpose: purpose.map(Box::new),
     };
     Ok(RestoreRequest {
         restore,
