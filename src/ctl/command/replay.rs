@@ -1,5 +1,7 @@
 //! `surus replay`: prints the timeline of dumps, and replays each transition with the current code.
 //! It can run on any machine.
+mod period;
+
 use std::io::{self, Write};
 use std::path::PathBuf;
 
@@ -27,11 +29,15 @@ pub struct ReplayArgs {
     /// Explain each transition, and wait for Enter after it
     #[arg(long)]
     step: bool,
-    /// Stop after this transition number
-    #[arg(long, value_name = "SEQ")]
-    until: Option<usize>,
+    /// Start at this time in UTC, such as 18:30, or this long before the last entry, such as 10min.
+    /// In a simulation run, a duration counts from the start
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// Stop at this time, or after this transition number
+    #[arg(long, value_name = "TIME|SEQ")]
+    until: Option<String>,
     /// Show where another recording diverges from this one
-    #[arg(long, value_name = "OTHER", conflicts_with_all = ["step", "until"])]
+    #[arg(long, value_name = "OTHER", conflicts_with_all = ["step", "since", "until"])]
     diff: Option<PathBuf>,
     /// Show only this node's transitions and log lines, and the cluster's events
     #[arg(long)]
@@ -39,6 +45,13 @@ pub struct ReplayArgs {
     /// Show only this flow's transitions with their explanations, and the cluster's events
     #[arg(long)]
     flow: Option<String>,
+}
+
+impl ReplayArgs {
+    /// Returns the transition number of `--until`, unless that option is a time.
+    fn last_transition(&self) -> Option<usize> {
+        self.until.as_ref()?.parse().ok()
+    }
 }
 
 /// Runs `surus replay` and returns the exit code: 0 on success, 1 if the current code decides
@@ -52,7 +65,7 @@ pub fn run(args: &ReplayArgs) -> i32 {
             Ok(print_divergence(&one.history, &other.history))
         }
         None => {
-            let code = show(&one, args).unwrap_or(0);
+            let code = show(&one, selected(&one, args)?, args).unwrap_or(0);
             if args.until.is_none() {
                 show_members(recording, args).ok();
             }
@@ -128,29 +141,36 @@ impl<W: Write> Write for Printable<W> {
     }
 }
 
-/// Prints the timeline. A closed pipe ends the listing.
-fn show(timeline: &Timeline, args: &ReplayArgs) -> io::Result<i32> {
-    let (mut out, history) = (Printable(io::stdout().lock()), &timeline.history);
-    let mut mismatches = 0;
-    let count = history.transitions.len().min(args.until.unwrap_or(usize::MAX));
+/// Returns the entries that the options select.
+fn selected(timeline: &Timeline, args: &ReplayArgs) -> Result<Vec<Entry>, Problem> {
     let mut entries = timeline.entries();
+    let until = args.until.as_deref().filter(|_| args.last_transition().is_none());
+    period::retain(&mut entries, args.since.as_deref(), until)?;
     entries.retain(|entry| {
         let is_of_node = args.node.as_ref().is_none_or(|node| entry.members.contains(node));
         entry.transition.is_some() || entry.members.is_empty() || is_of_node && args.flow.is_none()
     });
+    Ok(entries)
+}
+
+/// Prints the entries of the timeline. A closed pipe ends the listing.
+fn show(timeline: &Timeline, entries: Vec<Entry>, args: &ReplayArgs) -> io::Result<i32> {
+    let (mut out, history) = (Printable(io::stdout().lock()), &timeline.history);
+    let (mut count, mut mismatches) = (0, 0);
     writeln!(out, "{}Timeline", problems::text(&entries))?;
     for entry in entries {
         let Some(index) = entry.transition else {
             writeln!(out, "-- {entry}")?;
             continue;
         };
-        if index >= count {
+        if args.last_transition().is_some_and(|last| index >= last) {
             break;
         }
-        if args.step && index > 0 {
+        if args.step && count > 0 {
             out.flush()?;
             read_answer();
         }
+        count += 1;
         let replayed = history.replay(index);
         let differs = matches!(replayed.outcome, Outcome::Otherwise(_));
         mismatches += i32::from(differs);
