@@ -1,5 +1,6 @@
 //! Scenarios, which contain a cluster's settings, a sequence of faults and the expected results.
 //! `docs/scenarios.md` describes the file format, and [`Plan::default`] has the defaults.
+mod count;
 mod expectation;
 mod fault_name;
 mod file;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use surus_pure::problem::{Problem, problem};
 
+use super::count::Count;
 use crate::check::liveness::second_site;
 use crate::engine::world::World;
 use crate::fault::flow_state::FlowState;
@@ -39,7 +40,7 @@ pub(crate) struct Expectation {
     copies: Option<u64>,
     /// The number of lost acknowledged commits.
     #[serde(skip_serializing_if = "Option::is_none")]
-    lost: Option<u64>,
+    lost: Option<Count>,
     #[serde(skip_serializing_if = "Option::is_none")]
     voters: Option<usize>,
     /// The number of replication slots on the server that accepts writes.
@@ -131,7 +132,10 @@ impl Expectation {
         same("timeline", self.timeline, cluster.map(|it| it.wal.timeline()))?;
         same("promotions", self.promotions, Some(world.checks.promotions))?;
         same("copies", self.copies, Some(world.checks.copies))?;
-        same("commits lost", self.lost, Some(world.checks.lost()))?;
+        let lost = world.checks.lost();
+        if let Some(wanted) = self.lost.filter(|wanted| !wanted.admits(lost)) {
+            return Err(problem!("commits lost: found {lost}, expected {wanted}"));
+        }
         same("voters", self.voters, group.map(|group| group.voters().len()))?;
         same("slots", self.slots, cluster.map(|it| it.slots.all.len()))?;
         let begins = world.client.consumers.values().map(|consumer| consumer.begins).sum::<u64>();

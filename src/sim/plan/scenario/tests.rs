@@ -181,3 +181,42 @@ fn fault_without_an_effect_causes_a_warning() {
     assert!(warnings[0].starts_with("line 6 column 3: the fault needs another site"));
     assert!(warnings[1].starts_with("replica_build.copying did not run on n0"));
 }
+
+fn with_expected_loss(lost: &str) -> String {
+    format!(
+        "scenario: x\ncluster: {{config: {{synchronous_mode: false}}}}\nstory:\n\
+         - {{at_ms: 10000, fault: {{isolate: {{target: leader, ms: 30000}}}}}}\n\
+         - {{at_ms: 39000, expect: {{lost: {lost}}}}}\n"
+    )
+}
+
+#[test]
+fn lost_commits_are_compared_with_a_range() {
+    for (lost, failure) in [
+        ("{min: 1}", None),
+        ("{min: 1, max: 100000}", None),
+        ("{max: 1}", Some("expected 0 to 1")),
+        ("{min: 100000}", Some("expected at least 100000")),
+        ("'0'", Some("expected 0")),
+    ] {
+        let scenario = parse(&with_expected_loss(lost));
+        assert_eq!(parse(&scenario.text()).expects, scenario.expects);
+        let error = scenario.run(false, &mut Vec::new()).err().map(|it| format!("{it:?}"));
+        assert_eq!(error.is_some(), failure.is_some(), "{lost}: {error:?}");
+        assert!(error.zip(failure).is_none_or(|(error, words)| error.contains(words)), "{lost}");
+    }
+}
+
+#[test]
+fn invalid_range_is_refused() {
+    for (lost, words) in [
+        ("{}", "needs `min` or `max`"),
+        ("{min: 2, max: 1}", "greater than"),
+        ("{least: 1}", "least"),
+        ("some", "a range such as"),
+        ("-1", "a range such as"),
+    ] {
+        let error = Scenario::parse(&with_expected_loss(lost), &mut Vec::new()).expect_err(lost);
+        assert!(error.says(words) && error.says("line 5"), "{error}");
+    }
+}
