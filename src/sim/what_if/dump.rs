@@ -28,6 +28,8 @@ pub(super) struct Dumped {
     pub cuts: BTreeSet<(usize, usize)>,
     /// The dumped node's configuration, which the simulation applies to every member.
     pub config: Value,
+    /// The time in ms that the cluster gets to adapt to changed settings, or 0 if there are none.
+    pub adaptation_ms: Millis,
 }
 
 /// One member as the dump shows it.
@@ -88,6 +90,7 @@ impl Dumped {
             timeline,
             cuts: cuts(dumps, &members),
             config: dump["config"].clone(),
+            adaptation_ms: 0,
             cluster,
             members,
         })

@@ -21,6 +21,7 @@ mod condition;
 mod dump;
 mod report;
 mod run;
+mod settings;
 mod single;
 mod start;
 
@@ -34,9 +35,13 @@ pub struct WhatIfArgs {
     #[arg(help = format!("Actions to simulate, in order and each in quotes: {}", action::GRAMMAR))]
     actions: Vec<String>,
     /// Simulate the loss of each member, each zone (from the zone tag) and each connection between
-    /// two members, one at a time
+    /// two members, and the isolation of the leader, one at a time
     #[arg(long, conflicts_with = "actions")]
     each: bool,
+    /// Change a top-level key of the dynamic configuration before the first action, such as
+    /// synchronous_mode=quorum; can be repeated
+    #[arg(short, long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
     /// Number of runs, each with different random numbers
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     runs: u64,
@@ -61,10 +66,14 @@ fn try_main(args: &WhatIfArgs) -> Result<i32, Problem> {
     let file = args.dump.display();
     let bytes = read_limited(&args.dump, RECORDING_BYTES_MAX).context(&file)?;
     let text = decode_json(&bytes).context(&file)?;
-    let dumped = Dumped::parse(&text).context(&file)?;
+    let mut dumped = Dumped::parse(&text).context(&file)?;
+    settings::apply(&mut dumped, &args.set)?;
     let actions = parsed(&args.actions, &dumped)?;
     for sentence in assumptions(&dumped) {
         print_line!("note: {sentence}");
+    }
+    for setting in &args.set {
+        print_line!("note: {setting} is assumed to be in effect before the first action");
     }
     print_line!("note: each run ends {} s after the last action", watched_ms(&dumped) / 1000);
     if args.each {
@@ -104,7 +113,7 @@ fn results(
 /// Simulates each single failure, because counting votes does not show which failures the cluster
 /// tolerates (CON-19).
 fn simulate_single_failures(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, Problem> {
-    let mut not_tolerated = Vec::new();
+    let (mut not_tolerated, mut lossy) = (Vec::new(), Vec::new());
     for failure in single_failures(dumped) {
         let actions = parsed(&failure, dumped)?;
         let Some(answers) = results(dumped, &actions, args)? else { return Ok(1) };
@@ -112,6 +121,10 @@ fn simulate_single_failures(dumped: &Dumped, args: &WhatIfArgs) -> Result<i32, P
         print_line!("{}", report(dumped, &answers));
         let is_tolerated = answers.iter().all(|result| result.is_available);
         not_tolerated.extend((!is_tolerated).then(|| failure.join(", ")));
+        lossy.extend(answers.iter().any(RunResult::has_loss).then(|| failure.join(", ")));
+    }
+    if !lossy.is_empty() {
+        print_line!("Acknowledged commits can be lost after: {}", lossy.join("; "));
     }
     match not_tolerated.is_empty() {
         true => print_line!("The cluster has a leader after any single failure."),

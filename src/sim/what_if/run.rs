@@ -45,19 +45,26 @@ pub(super) struct RunResult {
     pub streaming: usize,
 }
 
+impl RunResult {
+    /// Returns true if the leader is known to lack acknowledged commits.
+    pub(super) fn has_loss(&self) -> bool {
+        self.leader.is_some() && (self.lost > 0 || self.lacks_dumped_wal)
+    }
+}
+
 /// Returns a running simulation of the dumped cluster with the same leader.
 pub(super) fn settled(dumped: &Dumped, run: u64, verbose: bool) -> Result<World, Problem> {
     for attempt in 0..STARTS_MAX {
         let mut world = start::world(dumped, 1 + run * STARTS_MAX + attempt);
         world.ctx.verbose = verbose;
         let (mut outage, mut settled_at) = (Outage::default(), SETTLING_MS);
-        while world.ctx.now < SETTLING_MS_MAX {
+        while world.ctx.now < SETTLING_MS_MAX + dumped.adaptation_ms {
             outage.step(&mut world).map_err(|broken| broken.to_string())?;
             let leader = leader(&world);
             let kept = dumped.leader().is_none() || leader == dumped.leader();
             if !has_arbiter(&world) {
                 settled_at = world.ctx.now + SETTLING_MS;
-            } else if kept && world.ctx.now > settled_at {
+            } else if kept && world.ctx.now > settled_at + dumped.adaptation_ms {
                 return Ok(world);
             }
             if leader.is_some() && !kept {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::dump::Dumped;
 
 /// Returns the failure of each member, of each zone that has several but not all members, and of
-/// each connection between two members.
+/// each connection between two members. The last failure isolates the leader, which unlike a dead
+/// one continues to acknowledge commits until its lease ends.
 pub(super) fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
     let names = dumped.names();
     let members = names.iter().map(|name| vec![format!("kill {name}")]);
@@ -14,7 +15,9 @@ pub(super) fn single_failures(dumped: &Dumped) -> Vec<Vec<String>> {
     let links = names.iter().enumerate().flat_map(|(at, one)| {
         names[at + 1..].iter().map(move |other| vec![format!("cut {one} {other}")])
     });
-    members.chain(zones).chain(links).collect()
+    let leader = dumped.leader().filter(|_| names.len() > 1);
+    let isolation = leader.map(|at| vec![format!("cut {}", names[at])]);
+    members.chain(zones).chain(links).chain(isolation).collect()
 }
 
 /// Returns the actions that kill all members of each zone, by `site` or else by the `zone` tag.

@@ -1,7 +1,7 @@
 use serde_json::{Value, json};
 
 use super::action::parse;
-use super::{Dumped, assumptions, parsed, report, settled, simulate, single_failures};
+use super::{Dumped, assumptions, parsed, report, settings, settled, simulate, single_failures};
 use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::facts::{DataDirectory, Facts};
 use surus_pure::cluster::state::{ClusterState, Initialize, Lease, Member, Purpose};
@@ -213,6 +213,7 @@ fn single_failures_cover_members_zones_and_links() {
         "cut n1 n2",
         "cut n1 n3",
         "cut n2 n3",
+        "cut n1",
     ];
     assert_eq!(described, wanted);
     assert_predicts(&dump, &["kill n2", "kill n3"], &["no server accepts writes"]);
@@ -231,4 +232,40 @@ fn invalid_actions_and_dumps_are_reported() {
     uninitialized["cluster"]["initialize"] = json!("Absent");
     let error = Dumped::parse(&uninitialized.to_string()).expect_err("no cluster");
     assert!(error.says("not initialized"), "{error}");
+}
+
+/// Returns the result of isolating the leader of a cluster without lag, with these settings.
+fn isolated(settings: &[&str]) -> super::RunResult {
+    let mut dump = dump();
+    let position = json!({"receive_lsn": Lsn(END), "replay_lsn": Lsn(END)});
+    merge(&mut dump["facts"]["22"]["facts"]["sql"], position);
+    let mut dumped = Dumped::parse(&dump.to_string()).expect("the dump parses");
+    let settings = Vec::from_iter(settings.iter().map(ToString::to_string));
+    settings::apply(&mut dumped, &settings).expect("the settings are valid");
+    let action = parse("cut n1", &dumped).expect("the action parses");
+    let mut world = settled(&dumped, 0, false).expect("the simulated cluster settles");
+    simulate(&dumped, &mut world, &[action]).expect("no promise is broken")
+}
+
+#[test]
+fn changed_setting_is_in_effect_before_the_first_action() {
+    let (unchanged, quorum) = (isolated(&[]), isolated(&["synchronous_mode=quorum"]));
+    assert!(unchanged.has_loss() && unchanged.outage_ms < 10_000);
+    assert!(!quorum.has_loss() && quorum.is_available);
+    // The isolated leader acknowledges commits until its lease ends.
+    assert!(isolated(&["ttl=20"]).lost > 2 * unchanged.lost);
+}
+
+#[test]
+fn setting_without_effect_is_refused() {
+    for (setting, words) in [
+        ("ttl", "KEY=VALUE"),
+        ("tll=9", "tll"),
+        ("synchronous_mode=maybe", "must be true, false or"),
+        ("postgresql.parameters.fsync=off", "only a top-level key"),
+    ] {
+        let mut dumped = Dumped::parse(&dump().to_string()).expect("the dump parses");
+        let error = settings::apply(&mut dumped, &[setting.into()]).expect_err(setting);
+        assert!(error.says(words), "{error}");
+    }
 }
