@@ -73,10 +73,10 @@ pub(super) fn restore(cluster: &ClusterState, decision: &Decision) -> Option<Str
 /// Describes the demotion of this cluster, or its promotion since `decision`.
 pub(super) fn handover(cluster: &ClusterState, decision: &Decision) -> Option<String> {
     if cluster.standby.is_some() {
-        let token = cluster.handover.as_ref()?;
-        return Some(format!(
-            "this cluster was demoted to a standby cluster, with handover token {token}"
-        ));
+        // The token loses its position once the other site has been promoted.
+        let token = Some(cluster.handover.as_ref()?).filter(|token| token.timeline > 0);
+        let token = token.map(|token| format!(", with handover token {token}")).unwrap_or_default();
+        return Some(format!("this cluster was demoted to a standby cluster{token}"));
     }
     let is_accepted = |event: &Event| event.operator.as_ref().is_some_and(|it| it.code < 300);
     let mut since = cluster.events.iter().rev().filter(|event| event.at >= decision.at);

@@ -11,6 +11,7 @@ use crate::cluster::failover::cause::Cause;
 use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::failover::phases::LeaderChange;
 use crate::cluster::failover::previous::Previous;
+use crate::cluster::standby_cluster::handover::Token;
 use crate::cluster::state::events::{Event, Operator};
 use crate::cluster::state::{
     Decision, HistoryRow, Initialize, InitializeFailure, Lease, Member, MemberVerdict, Purpose,
@@ -381,4 +382,18 @@ fn lag_behind_saved_position_is_reported_with_failover_command() {
     let lag = format!("n2 is {} behind", crate::api::format::units::size(64 << 20));
     let remedy = "start n1, or accept the loss: `surus ctl failover --candidate n2`";
     assert!(finding.contains(&lag) && finding.contains(remedy), "{finding}");
+}
+
+#[test]
+fn token_without_a_position_is_not_shown() {
+    let mut fixture = after(unreachable());
+    let standby = json!({"section": {"host": "b"}});
+    fixture.view.cluster.standby = serde_json::from_value(standby).expect("a standby record");
+    let mut note = |timeline| {
+        let token = Token { system_identifier: "7".into(), timeline, lsn: Lsn(0) };
+        fixture.view.cluster.handover = Some(token);
+        fixture.change().notes.concat()
+    };
+    assert!(note(2).ends_with("with handover token 7:2:0/0"));
+    assert_eq!(note(0), "this cluster was demoted to a standby cluster");
 }
