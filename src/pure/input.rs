@@ -68,6 +68,10 @@ pub fn decode_lossy(bytes: &[u8]) -> String {
 /// for a text with so many values that parsing it could exhaust the memory.
 pub fn decode_json(bytes: &[u8]) -> Result<String, Problem> {
     let text = decode(bytes)?;
+    // The findings would be misleading for another format, which the parser refuses at once.
+    if text.trim_start().starts_with(|c: char| c.is_ascii_graphic() && !"{[\"".contains(c)) {
+        return Ok(text);
+    }
     let (mut opened_at, mut is_escaped, mut last_string) = (None, false, "");
     let (mut keys, mut objects, mut line) = (BTreeSet::new(), Vec::new(), 1);
     let mut tree_bytes = 0;

@@ -81,6 +81,8 @@ fn replay_merges_overlapping_dumps() {
     }
     assert_eq!(replay.matches("n1 cluster_init: identifying → publishing").count(), 1, "{replay}");
     assert!(replay.contains("incomplete: no dump of witness"), "{replay}");
+    let period = output("replay n1/dump.json --since 0s");
+    assert!(!period.contains("\n#1 ") && period.contains("\nMembers at the time"), "{period}");
     let why = output("ctl why --dump n2/dump.json");
     assert!(why.contains("switchover from n2 to n1") && why.contains("Interruption"), "{why}");
 }
@@ -114,8 +116,11 @@ fn invalid_file_is_refused_and_nothing_is_written() {
     fs::write(dir.path().join("cut.json"), &dump[..dump.len() / 2]).expect("write the file");
     let large = File::create(dir.path().join("large.json")).expect("create the file");
     large.set_len(65 << 20).expect("extend the file");
+    view(dir.path(), &["n1/dump.json"]);
+    fs::rename(dir.path().join("surus.html"), dir.path().join("page.html")).expect("the page");
     for (args, expected) in [
-        (&["view", "cut.json"][..], "cut.json: invalid or truncated JSON"),
+        (&["view", "page.html"][..], "page.html: the file is not a dump"),
+        (&["view", "cut.json"], "cut.json: invalid or truncated JSON"),
         (&["view", "n1/dump.json", "large.json"], "64 MiB"),
         (&["view", "n1/dump.json", "-o", "./n1/dump.json"], "is also an input file"),
         (&["view", "n1/dump.json", "-o", "absent/out.html"], "could not write absent/out.html"),

@@ -8,6 +8,7 @@ pub mod first_failures;
 pub mod problems;
 pub mod publish;
 pub mod recent;
+mod summary;
 #[cfg(test)]
 mod tests;
 pub mod text;
@@ -15,12 +16,13 @@ pub mod timeline;
 mod words;
 
 use super::api::members;
-use super::api::snapshot::Snapshot;
+use super::api::snapshot::{Snapshot, valid_sql_facts};
 use super::config::redact::redacted;
 use super::config::{Config, Dynamic, Postgresql};
 use super::view::{LocalView, View};
 use crate::api::standby_cluster;
-use crate::why::diagnosis::with_waits;
+use crate::cluster::failover::lease_history;
+use crate::why::diagnosis::{current_facts, with_waits};
 
 /// The dump's schema version. Keys may be added within a version, but never renamed or removed.
 pub const SCHEMA: u32 = 1;
@@ -114,11 +116,10 @@ fn diagnoses(snapshot: &Snapshot) -> Value {
 /// Returns the member whose PostgreSQL accepts writes, as far as this node knows.
 fn writable<'a>(snapshot: &Snapshot<'a>) -> Option<&'a str> {
     let leader = snapshot.view.cluster.leader()?;
-    let (id, _) = snapshot.view.cluster.member_named(leader)?;
-    if id == snapshot.view.own_id {
-        return snapshot.is_writable().then_some(leader);
-    }
-    snapshot.heard(id).is_some_and(|report| report.facts.is_writable()).then_some(leader)
+    let id = snapshot.view.cluster.lease.as_ref()?.holder;
+    let facts = current_facts(snapshot, id).filter(|facts| !facts.hangs())?;
+    let is_own = id == snapshot.view.own_id;
+    (facts.is_writable() && (!is_own || snapshot.is_writable())).then_some(leader)
 }
 
 fn waiting_for(snapshot: &Snapshot) -> Vec<String> {
@@ -166,7 +167,7 @@ pub(crate) fn summary(snapshot: &Snapshot, shows_lease: bool) -> String {
         Some(name) => format!("{name} is writable"),
         None => "no member is known to be writable".to_owned(),
     };
-    if shows_lease && snapshot.is_writable() {
+    if shows_lease && snapshot.is_writable() && writable(snapshot).is_some() {
         let deadline = snapshot.view.lease.deadline.unwrap_or(snapshot.now);
         let left_ms = deadline.saturating_sub(snapshot.now);
         text.push_str(&format!(
@@ -176,13 +177,9 @@ pub(crate) fn summary(snapshot: &Snapshot, shows_lease: bool) -> String {
             left_ms % 1000 / 100
         ));
     }
-    let replicas: Vec<_> =
-        snapshot.members().into_iter().filter(|m| is_replica(snapshot, &m.1.name)).collect();
-    let streaming = replicas.iter().filter(|(_, _, report)| {
-        let sql = report.and_then(|report| report.facts.sql.as_ref());
-        sql.and_then(|sql| sql.replication_state.as_deref()) == Some("streaming")
-    });
-    text.push_str(&format!("; replicas streaming: {} of {}", streaming.count(), replicas.len()));
+    if let Some((streaming, all)) = replicas(snapshot) {
+        text.push_str(&format!("; replicas streaming: {streaming} of {all}"));
+    }
     let waits = waiting_for(snapshot);
     if !waits.is_empty() {
         text.push_str(&format!("; waiting for {}", waits.join("; ")));
@@ -190,6 +187,18 @@ pub(crate) fn summary(snapshot: &Snapshot, shows_lease: bool) -> String {
     text
 }
 
-fn is_replica(snapshot: &Snapshot, name: &str) -> bool {
-    snapshot.view.cluster.leader() != Some(name)
+/// Returns the number of replicas that are known to stream, and the number of all replicas. These
+/// are the servers other than the current or last leader, whether or not they run.
+fn replicas(snapshot: &Snapshot) -> Option<(usize, usize)> {
+    let cluster = &snapshot.view.cluster;
+    let last = || Some(lease_history::last(cluster)?.holder);
+    let leader = cluster.leader().map(str::to_owned).or_else(last)?;
+    let replicas = cluster.members.iter().filter(|(id, member)| {
+        !member.witness && member.name != leader && snapshot.id_of(&member.name) == Some(**id)
+    });
+    let streaming = replicas.clone().filter(|(id, _)| {
+        let sql = current_facts(snapshot, **id).and_then(valid_sql_facts);
+        sql.and_then(|sql| sql.replication_state.as_deref()) == Some("streaming")
+    });
+    Some((streaming.count(), replicas.count()))
 }

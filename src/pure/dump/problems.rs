@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use serde::Serialize;
 
-use super::timeline::{Entry, FIRST_FAILURE};
+use super::timeline::{DECISION, Entry, FIRST_FAILURE, LOSS};
 use crate::api::events::time;
 
 /// The number of problems of each severity in the list.
@@ -13,7 +13,8 @@ const LISTED_MAX: usize = 10;
 /// A problem that returns after this many seconds belongs to a new incident, and is listed anew.
 const INCIDENT_GAP_S: i64 = 3600;
 
-/// The entries whose texts differ only in numbers and in the names of members.
+/// The entries whose texts differ only in numbers and in the names of members. Each election
+/// and each loss is a group of its own.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Group {
     /// The indexes of the first and the last entry.
@@ -38,7 +39,8 @@ impl Problems {
         for (index, entry) in entries.iter().enumerate().filter(|(_, it)| it.severity.is_some()) {
             let new = Group { first: index, last: index, count: 0 };
             let wording: BTreeSet<&str> = words(&entry.text).collect();
-            let group = groups.entry(&wording - &names).or_insert(new);
+            let own = [DECISION, LOSS].contains(&entry.source.as_str()).then_some(index);
+            let group = groups.entry((own, &wording - &names)).or_insert(new);
             if second(index) - second(group.last) > INCIDENT_GAP_S {
                 *group = new;
             }

@@ -1,11 +1,14 @@
 use serde_json::{Value, json};
 
 use super::publish::hide_private;
-use super::recent::{LogLine, Logs, add_journal, add_logs};
+use super::recent::{LogLine, Logs, Severity, add_journal, add_logs};
 use super::text::text;
-use super::timeline::Timeline;
+use super::timeline::{DECISION, Entry, LOSS, Timeline};
+use crate::cluster::failover::data_loss::{Found, Loss};
 use crate::cluster::state::events::{Event, Operator};
-use crate::cluster::state::{ClusterState, Decision};
+use crate::cluster::state::{ClusterState, Decision, Member};
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 fn at(second: usize) -> String {
     let (hour, minute) = (second / 3600, second / 60 % 60);
@@ -153,4 +156,64 @@ fn damaged_logs_are_reported() {
     let mut dump = dump("n1", "POST /reload");
     dump["logs"] = json!({"surus": [{"text": null}]});
     assert!(text(&dump).contains("incomplete: n1: could not read the logs: invalid type"));
+}
+
+#[test]
+fn each_failover_and_loss_is_listed() {
+    let entry = |second, source: &str, text: &str| Entry {
+        at: at(second),
+        source: source.into(),
+        text: text.into(),
+        severity: Some(Severity::Warning),
+        ..Entry::default()
+    };
+    let entries = [
+        entry(1, DECISION, "failover from n1 to n2"),
+        entry(2, LOSS, "the new leader lacks 3 commits"),
+        entry(3, DECISION, "failover from n2 to n1"),
+        entry(4, LOSS, "the new leader lacks 9 commits"),
+    ];
+    let listed = super::problems::text(&entries);
+    assert!(entries.iter().all(|it| listed.contains(&format!("{it}\n"))), "{listed}");
+}
+
+#[test]
+fn lost_commits_are_an_error_and_verdicts_have_no_empty_inputs() {
+    let mut dump = dump("n1", "POST /reload");
+    dump["cluster"]["decisions"][0]["verdicts"] =
+        json!([{"member": "n2", "outcome": "refused", "rule": "is slow", "inputs": ""}]);
+    let (left, found) =
+        (Switch { timeline: 1, at: Lsn(8) }, Found { member: "n2".into(), commits: 3 });
+    dump["cluster"]["losses"] = json!([Loss { at: at(8), left, bytes: 312, found: Some(found) }]);
+    let mut timeline = Timeline::default();
+    timeline.add(&dump).expect("the dump is valid");
+    let entries = timeline.entries();
+    assert_eq!(entries[0].details, ["n2: refused, is slow"]);
+    assert_eq!((entries[3].source.as_str(), entries[3].severity), (LOSS, Some(Severity::Error)));
+}
+
+#[test]
+fn summary_of_all_members_fits_one_screen() {
+    let mut dump = dump("n1", "POST /reload");
+    for id in 1..=30 {
+        let member = Member { name: format!("n{id}"), witness: true, ..Member::default() };
+        dump["cluster"]["members"][id.to_string()] = json!(member);
+    }
+    dump["verdict"] = json!({"sentence": "no member is known to be writable"});
+    let error = LogLine { level: "ERROR".into(), ..line(7, &"long\n".repeat(99)) };
+    add_logs(&mut dump, Logs { surus: vec![error], ..Logs::default() });
+    let printed = text(&json!({"dumps": [dump]}));
+    let summary = printed.split_once("\n\n").expect("a paragraph").0;
+    for words in [
+        "According to n1: no member is known to be writable\n",
+        "n10: no dump\n",
+        "Other members: 23\n",
+        "Last decision, at 2026-01-01 00:00:02 UTC:\n    n1 leads (epoch 1)",
+        "Last error, at 2026-01-01 00:00:07 UTC on n1:\n    ERROR: long long",
+        "4 (errors: 1, warnings: 0)",
+    ] {
+        assert!(summary.contains(words), "{words}: {summary}");
+    }
+    let rows: usize = summary.lines().map(|line| line.chars().count().div_ceil(80)).sum();
+    assert!(summary.starts_with("Summary of ") && rows <= 24, "{summary}");
 }

@@ -1,4 +1,4 @@
-//! Formats the dump as text: the distinct errors, the state of each node, and then the timeline.
+//! Formats the dump as text: a summary, the distinct errors, each node's state, and the timeline.
 //!
 //! The formatter reads the JSON rather than the Rust values, so that a saved dump is still
 //! formatted the same way years later.
@@ -19,7 +19,8 @@ pub fn text(dump: &Value) -> String {
     let mut timeline = Timeline::default();
     let problem = timeline.add(dump).err().map(|problem| problem.to_string());
     let entries = timeline.entries();
-    let mut out = super::problems::text(&entries);
+    let summary = dump.get("dumps").map(|_| super::summary::text(dump, &entries));
+    let mut out = summary.unwrap_or_default() + &super::problems::text(&entries);
     for dump in super::dumps_in(dump) {
         state(&mut out, dump);
         out.push('\n');

@@ -20,6 +20,9 @@ const DAEMON: &str = "surus";
 const SERVER: &str = "postgresql";
 /// The source of the entry for the first occurrence of an error in a lasting fault.
 pub(super) const FIRST_FAILURE: &str = "first failure";
+/// The sources of the entries for an election, and for the WAL that its winner lacks.
+pub(super) const DECISION: &str = "arbiter decision";
+pub(super) const LOSS: &str = "loss";
 const ONLY_EXCERPTS: &str = "the retries of a lasting fault have displaced older transitions, \
                              except those around its first failures";
 /// The interval in which the members log the same entry of the Raft log.
@@ -172,10 +175,12 @@ impl Timeline {
         let (mut seen, mut entries) = (BTreeSet::new(), Vec::new());
         for (index, cluster) in self.clusters.iter().enumerate() {
             for row in events::of_cluster(cluster) {
-                let severity = self.severities.get(&event_key(&row)).copied();
+                let logged = self.severities.get(&event_key(&row)).copied();
+                let has_lost_commits = row["commits"].as_u64() > Some(0);
+                let severity = has_lost_commits.then_some(Severity::Error).or(logged);
                 let entry = Entry { severity, ..event(cluster, &row) };
                 // A later state has dated the event, or has counted the loss.
-                let is_outdated = index > 0 && (entry.at.is_empty() || entry.source == "loss");
+                let is_outdated = index > 0 && (entry.at.is_empty() || entry.source == LOSS);
                 if !is_outdated && seen.insert((entry.at.clone(), entry.text.clone())) {
                     entries.push(entry);
                 }
@@ -249,21 +254,22 @@ fn event(cluster: &ClusterState, row: &Value) -> Entry {
         (Some(decision), _) => {
             let winner = decision.winner.as_deref().unwrap_or("no member");
             let text = format!("{winner} leads (epoch {}): {what}", decision.epoch);
-            Entry { details: verdicts(decision), ..entry("arbiter decision", text) }
+            Entry { details: verdicts(decision), ..entry(DECISION, text) }
         }
         (None, "operator") if field("by") != "Surus" => {
             let [by, from, member, answer] = ["by", "from", "member", "answer"].map(&field);
             let text = format!("{what} by {by} from {from} on {member}: {} {answer}", row["code"]);
             entry("request", text.trim_end().to_owned())
         }
-        (None, "loss" | "loss_unknown") => entry("loss", what.into()),
+        (None, "loss" | "loss_unknown") => entry(LOSS, what.into()),
         (None, _) => entry("event", what.into()),
     }
 }
 
 fn verdicts(decision: &Decision) -> Vec<String> {
-    let verdicts = decision.verdicts.iter();
-    verdicts
-        .map(|it| format!("{}: {}, {} ({})", it.member, it.outcome, it.rule, it.inputs))
-        .collect()
+    let verdicts = decision.verdicts.iter().map(|it| {
+        let inputs = if it.inputs.is_empty() { String::new() } else { format!(" ({})", it.inputs) };
+        format!("{}: {}, {}{inputs}", it.member, it.outcome, it.rule)
+    });
+    verdicts.collect()
 }

@@ -20,6 +20,8 @@ const CONSONANTS_MAX: usize = 4;
 const ABBREVIATION_CHARS_MAX: usize = 5;
 /// A passphrase usually has more hyphens.
 const HYPHENS_MAX: usize = 2;
+/// The words that show that the preceding number is a quantity, however large it is.
+const UNITS: [&str; 4] = ["bytes", "commits", "ms", "s"];
 /// Names whose capitalization looks random.
 const PRODUCTS: [&str; 3] = ["PostgreSQL", "PgBouncer", "pgBackRest"];
 
@@ -50,7 +52,11 @@ impl Vocabulary {
     pub(super) fn message(&self, text: &str) -> String {
         replace_words(text, is_separator, |before, word| {
             let is_id = word.chars().all(|c| c.is_ascii_hexdigit());
-            if is_id && before.ends_with("(request ") {
+            let after = text[before.len() + word.len()..].strip_prefix(' ').unwrap_or_default();
+            let next = after.split(|c: char| !c.is_alphabetic()).next().unwrap_or_default();
+            let is_quantity = word.chars().all(|c| c.is_ascii_digit())
+                && (UNITS.contains(&next) || before.ends_with(" lacks "));
+            if is_quantity || is_id && before.ends_with("(request ") {
                 return word.to_owned();
             }
             self.word(word, false, false)
@@ -212,6 +218,14 @@ mod tests {
         let text = "no backup set found to restore in /etc/postgresql/15/main";
         assert_eq!(vocabulary.output(text), text);
         assert_eq!(vocabulary.output("restore postgresql"), "<secret> <secret>");
+    }
+
+    #[test]
+    fn large_quantities_are_shown_only_in_own_messages() {
+        let text = "the new leader lacks 120000 of n1's commits: 37000000 bytes in 100000 ms";
+        assert_eq!(vocabulary().message(text), text);
+        assert_eq!(vocabulary().message("47114711 seems wrong"), "<secret> seems wrong");
+        assert_eq!(vocabulary().output("47114711 bytes"), "<secret> bytes");
     }
 
     #[test]

@@ -13,6 +13,7 @@ use crate::flow::any::runs_beside_stack;
 use crate::flow::cutover::Cutover;
 use crate::flow::node;
 use crate::flow::planned_stop::PlannedStop;
+use crate::flow::standby::{self, Standby};
 use crate::machine::Flow as _;
 use crate::view::{MachineView, TransitionView};
 use crate::why::wait::TIMER_SHOWN_S_MAX;
@@ -94,7 +95,7 @@ impl NodeReport {
             let runs =
                 |it: &&Position| it.flow == NODE || is_final(&it.flow, &it.state) != Some(true);
             let positions = last.into_iter().flat_map(|step| &step.flows).filter(runs);
-            return positions.cloned().map(Flow::at).collect();
+            return without_idle(positions.cloned().map(Flow::at).collect());
         }
         let runs = |it: &&Machine| {
             it.flow == NODE || !is_final(&it.flow, &it.state).unwrap_or(it.waiting_for.is_empty())
@@ -105,7 +106,7 @@ impl NodeReport {
             let is_parent = runs_child(&it.flow, &it.state) == Some(true);
             (!is_root(&it.flow), runs_beside_stack(&it.flow), !is_parent)
         });
-        machines.into_iter().map(|machine| self.flow(machine)).collect()
+        without_idle(machines.into_iter().map(|machine| self.flow(machine)).collect())
     }
 
     fn flow(&self, machine: &Machine) -> Flow {
@@ -123,6 +124,26 @@ impl NodeReport {
             until_ms: millis(&self.wall).zip(left_ms).and_then(until),
         }
     }
+}
+
+fn without_idle(mut flows: Vec<Flow>) -> Vec<Flow> {
+    let root = flows.first().map(|root| root.position.clone());
+    flows.retain(|it| !is_idle(&it.position, root.as_ref()));
+    flows
+}
+
+/// Returns true for a `standby` flow whose state does not describe the server. That flow outlasts
+/// a stop and a rebuild, and ends only in the round after a promotion.
+fn is_idle(position: &Position, root: Option<&Position>) -> bool {
+    use node::State::*;
+    let Some(root) = root.filter(|root| is_root(&root.flow)) else { return false };
+    let is_in = |states: &[node::State]| {
+        root.flow == NODE && states.iter().any(|state| state.name() == root.state)
+    };
+    let has_upstream = is_in(&[Following, Comparing, DivergenceUnknown, StandbyLeading]);
+    let is_replicating = position.state == standby::State::Replicating.name();
+    position.flow == Standby::ID
+        && (is_replicating && !has_upstream || is_in(&[Leading, Building, Rebuilding]))
 }
 
 /// What is known about the flows of one member.
@@ -204,6 +225,8 @@ pub(super) struct Step {
     cause: String,
     /// The member's flows after the transition, each before its child.
     flows: Vec<Position>,
+    /// The other members that are down or unreachable from this step until their next one.
+    pub(super) absent: Vec<String>,
 }
 
 /// Returns the transitions of all members in the order of their timestamps.
@@ -220,6 +243,7 @@ pub(super) fn history(reports: &BTreeMap<String, Reported>) -> Vec<Step> {
     let steps = all.into_iter().map(|(at, member, flow, transition)| {
         let stack = stacks.entry(member).or_default();
         apply(stack, flow, transition);
+        let is_shown = |it: &&Position| it.flow == *flow || !is_idle(it, stack.first());
         Step {
             at_ms: at / 1000,
             member: clipped(member),
@@ -227,7 +251,8 @@ pub(super) fn history(reports: &BTreeMap<String, Reported>) -> Vec<Step> {
             from: transition.source().map(clipped),
             to: clipped(&transition.to),
             cause: transition.cause.clone(),
-            flows: stack.clone(),
+            flows: stack.iter().filter(is_shown).cloned().collect(),
+            absent: Vec::new(),
         }
     });
     steps.collect()
@@ -269,7 +294,7 @@ fn apply_to_stack(stack: &mut Vec<Position>, flow: &str, transition: &Transition
 }
 
 /// Returns true for the two flows that replace each other at the bottom of the stack.
-fn is_root(flow: &str) -> bool {
+pub(super) fn is_root(flow: &str) -> bool {
     [NODE, Cutover::ID].contains(&flow)
 }
 

@@ -30,7 +30,9 @@ pub(super) struct MemberData {
     /// The member from which this one streams or is being copied.
     upstream: Option<String>,
     timeline: Option<u64>,
+    /// The WAL that the member has not received, and the WAL that it has not replayed.
     lag_bytes: Option<u64>,
+    replay_lag_bytes: Option<u64>,
     sentence: String,
     /// `None` if that is unknown, as in the dump of a stopped daemon.
     pub(super) responsive: Option<bool>,
@@ -41,7 +43,7 @@ pub(super) struct MemberData {
     flows: Vec<Flow>,
     /// The reason why the flows are missing or outdated.
     flows_problem: Option<String>,
-    flows_age_ms: Option<Millis>,
+    pub(super) flows_age_ms: Option<Millis>,
 }
 
 #[derive(Debug, Serialize)]
@@ -103,6 +105,7 @@ impl MemberData {
             SyncDuty::Quorum => "quorum",
         });
         (self.timeline, self.lag_bytes) = (row["timeline"].as_u64(), row["lag"].as_u64());
+        self.replay_lag_bytes = row["replay_lag"].as_u64();
         self.responsive = Some(is_responsive);
         let Some(heard) = view.facts.get(&id) else { return };
         let age_ms = snapshot.now.saturating_sub(heard.heard_at);

@@ -3,6 +3,7 @@
 //! The data contains only what a client without a login may read from a protected REST API: secrets
 //! are redacted, and the output of external commands is removed. The page of a dump also has the
 //! dump's timeline, in the form that is safe to publish.
+mod absence;
 pub mod charts;
 mod flows;
 mod member;
@@ -68,7 +69,8 @@ impl Data {
     /// Describes the cluster as the node of `snapshot` sees it at the wall-clock time `wall`.
     fn of(source: &'static str, snapshot: &Snapshot, wall: &str, reports: &Reports) -> Data {
         let body = cluster::body(snapshot);
-        let history = flows::history(reports);
+        let mut history = flows::history(reports);
+        absence::mark(&mut history, &snapshot.view.cluster.decisions);
         let members = member::all(snapshot, &body, reports, &history);
         let why = why::explain(snapshot, false);
         let change = why.last_change.as_ref();

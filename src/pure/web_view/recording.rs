@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 
 use super::flows::{self, Machine, NodeReport, Reported, Transition, millis};
 use super::member::MemberData;
-use super::{Data, Reports, published};
+use super::{Data, Reports, absence, published};
 use crate::api::snapshot::Snapshot;
-use crate::config::{self, Dynamic};
+use crate::cluster::Millis;
+use crate::config;
 use crate::doctor::{self, Finding, Severity};
 use crate::dump::problems::Problems;
 use crate::dump::publish::hide_private;
@@ -28,6 +29,9 @@ use crate::why::{self, Explanation};
 /// describe the cluster use only its scope and name.
 const CONFIG: &str = "{scope: s, name: n, raft: {data_dir: /raft, self_addr: '127.0.0.1:2380'}, \
                       restapi: {listen: 127.0.0.1}}";
+
+/// Dumps whose times differ by at most this many ms show the same moment.
+const SAME_MOMENT_MS: Millis = 2000;
 
 /// The contents of the files that one page shows.
 #[derive(Default)]
@@ -55,6 +59,9 @@ impl Recording {
     /// Returns an error if the text is neither a dump nor a history, or does not belong together
     /// with the earlier files.
     pub fn add(&mut self, text: &str) -> Result<(), Problem> {
+        if !text.trim_start().starts_with(['{', '[']) {
+            return Err("the file is not a dump; create one with `surus dump -f json`".into());
+        }
         let mut file: Value = serde_json::from_str(text)
             .context("invalid or truncated JSON; create the file with `surus dump -f json`")?;
         let is_simulation = file.get("surus_history").is_some();
@@ -115,6 +122,10 @@ impl Recording {
             reports.insert(name.clone(), Reported { report, ..Reported::default() });
         }
         let mut data = self.best()?.data(&reports)?;
+        for member in &mut data.members {
+            let Some(dump) = self.dumps.get(&member.name) else { continue };
+            member.flows_age_ms = dump.flows_age_ms(data.at_ms);
+        }
         let stopped = self.dumps.iter().filter(|(_, dump)| dump.report.is_journal);
         data.notices.extend(stopped.map(|(name, _)| {
             format!("The daemon of {name} did not respond: its dump shows what it had last stored.")
@@ -241,13 +252,24 @@ impl Dump {
         millis(&self.report.wall)
     }
 
+    /// Returns the age of the flows at `now_ms`, unless they are current. A journal shows them only
+    /// as of its last transition.
+    fn flows_age_ms(&self, now_ms: i64) -> Option<Millis> {
+        let age = |at_ms: i64| now_ms.saturating_sub(at_ms).max(1).unsigned_abs();
+        if !self.report.is_journal {
+            return self.at_ms().map(age).filter(|age_ms| *age_ms > SAME_MOMENT_MS);
+        }
+        let last = self.report.machines.iter().filter_map(|machine| machine.transitions.last());
+        last.filter_map(|transition| millis(&transition.at_wall)).max().map(age)
+    }
+
     /// Applies the rules of a running daemon to the recorded view.
     fn with_snapshot<T>(&self, read: impl FnOnce(&Snapshot) -> T) -> Result<T, Problem> {
         let loaded = config::load("dump".as_ref(), CONFIG, &Default::default());
         let mut config = loaded.map_err(|_| "the built-in configuration is invalid")?;
         (config.scope, config.name) = (self.scope.clone(), self.report.node.clone());
         let (view, local) = (&self.view, &LocalView::default());
-        let dynamic = &Dynamic::from_value(view.cluster.config.as_ref());
+        let dynamic = &view.cluster.dynamic();
         Ok(read(&Snapshot { view, local, dynamic, config: &config, now: view.now }))
     }
 
@@ -300,7 +322,8 @@ fn simulation(recorded: &History, file: &Value) -> Result<Data, Problem> {
         let transitions = vec![Transition { at_wall: row.at.clone(), ..transition }];
         report.machines.push(Machine { flow: row.flow.clone(), transitions, ..Machine::default() });
     }
-    let history = flows::history(&reports);
+    let mut history = flows::history(&reports);
+    absence::mark(&mut history, &[]);
     let members = reports.keys().map(|name| MemberData::with_flows(name, &reports, &history));
     Ok(Data {
         source: "simulation",

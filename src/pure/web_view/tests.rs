@@ -1,5 +1,7 @@
 use serde_json::{Value, json};
 
+mod cluster;
+
 use super::{Recording, charts};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Member;
@@ -59,8 +61,9 @@ fn standby_flow_runs_next_to_node_flow_and_its_children() {
         ("standby", Some("replicating"), "promoted"),
     ]));
     let steps = data["history"].as_array().expect("a list");
-    assert_eq!(states(&steps[2]["flows"]), "restarting stopping replicating");
-    assert_eq!(states(&steps[3]["flows"]), "promoting replicating");
+    assert_eq!(states(&steps[2]["flows"]), "restarting stopping replicating", "its own step");
+    assert_eq!(states(&steps[3]["flows"]), "promoting");
+    assert_eq!(states(&steps[4]["flows"]), "promoting promoted");
     assert_eq!(states(&data["members"][0]["flows"]), "promoting");
 }
 
@@ -126,4 +129,19 @@ fn outage_in_dump_of_version_0_6_keeps_its_description() {
         "lease": view.lease, "machines": [], "facts": {"1": {"facts": facts, "heard_at": 0}}});
     let findings = data(&dump.to_string())["findings"].to_string();
     assert!(findings.contains("logins do not complete"), "{findings}");
+}
+
+#[test]
+fn leader_without_transitions_is_absent_once_another_member_is_promoted() {
+    let absent = |rows: &[(&str, &str, &str)]| {
+        let rows = rows.iter().enumerate().map(|(at, (node, flow, to))| {
+            json!({"at": at.to_string(), "node": node, "flow": flow, "record": {"to": to}})
+        });
+        let file = json!({"surus_history": 1, "transitions": Vec::from_iter(rows)});
+        data(&file.to_string())["history"][2]["absent"].clone()
+    };
+    let (leads, promotes) = (("n1", "node", "leading"), ("n2", "node", "promoting"));
+    assert_eq!(absent(&[leads, ("n2", "node", "detaching"), promotes]), json!(["n1"]));
+    assert_eq!(absent(&[leads, ("n1", "node", "switching_over"), promotes]), json!([]));
+    assert_eq!(absent(&[leads, ("n1", "cutover", "stopping"), promotes]), json!([]));
 }

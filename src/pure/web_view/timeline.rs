@@ -4,6 +4,7 @@ use serde::Serialize;
 use super::flows::{Step, millis};
 use super::member::MemberData;
 use crate::cluster::Millis;
+use crate::cluster::failover::cause::Cause;
 use crate::flow::any::NODE;
 use crate::why::Change;
 
@@ -65,6 +66,11 @@ pub(super) fn of(change: &Change, members: &[MemberData], history: &[Step]) -> O
             if offset_ms <= total_ms && steps.last().is_none_or(|last| last.state != step.to) {
                 steps.push(Entered { offset_ms, state: step.to.clone() });
             }
+        }
+        // The state that the old primary recorded last does not show what became of it.
+        if member == old_primary && change.cause == Cause::Unreachable {
+            steps.retain(|step| step.offset_ms > 0);
+            steps.insert(0, Entered { offset_ms: 0, state: "down or unreachable".into() });
         }
         Lane { member: member.clone(), steps }
     };

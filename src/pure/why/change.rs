@@ -84,7 +84,8 @@ impl Phase {
         match self.name.as_str() {
             "noticed" => "connection closed",
             "lease_over" => "lease ended",
-            "positions" => "WAL positions collected",
+            // An election without a winner is repeated, so this phase includes the wait for one.
+            "positions" => "eligible candidate found",
             "granted" => "new primary chosen",
             "promoted" => "promotion finished",
             "writable" => "accepting commits",

@@ -93,7 +93,8 @@ pub(crate) fn with_waits(snapshot: &Snapshot, id: RaftId) -> Vec<Diagnosis> {
     diagnose(snapshot, id).into_iter().chain(other_waits(snapshot, id)).collect()
 }
 
-fn current_facts<'a>(snapshot: &Snapshot<'a>, id: RaftId) -> Option<&'a Facts> {
+/// Returns the member's report, unless it is outdated or the member is unreachable.
+pub(crate) fn current_facts<'a>(snapshot: &Snapshot<'a>, id: RaftId) -> Option<&'a Facts> {
     let is_reachable = snapshot.is_connected(id) || snapshot.is_relayed(id);
     snapshot.heard(id).filter(|_| is_reachable).map(|it| &*it.facts)
 }

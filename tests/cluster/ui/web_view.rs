@@ -60,13 +60,29 @@ fn page_shows_failover_replica_build_and_dump() {
     assert_names_are_text_and_console_is_empty(&browser);
 
     open_dump(&browser, &cluster, new);
-    step_through_history(&browser);
+    step_through_history(&browser, &cluster.nodes[old].name);
     assert_names_are_text_and_console_is_empty(&browser);
 
     // The policy blocks markup, and the console reports that.
     browser.run("try { document.body.innerHTML = arguments[0] } catch {}", &[MARKUP]);
     assert_eq!(browser.texts("img"), [""; 0]);
     wait_until("a console message", 30, || browser.console() != json!([]));
+
+    watch_loss_of_connection(&browser, &mut cluster, old);
+}
+
+/// Opens a section of the page, and kills the member that serves it.
+fn watch_loss_of_connection(browser: &Browser, cluster: &mut Cluster, k: usize) {
+    let is_on_screen = |selector: &str| {
+        browser.wait_for(selector);
+        let script = "const box = document.querySelector(arguments[0]).getBoundingClientRect(); \
+                      return box.bottom > 0 && box.top < innerHeight";
+        browser.run(script, &[selector]) == true
+    };
+    browser.open(&format!("http://{}/ui/#statecharts", cluster.nodes[k].rest()));
+    assert!(is_on_screen("body[data-source=live] #members") && !is_on_screen("h1"));
+    cluster.nodes[k].kill();
+    assert!(is_on_screen("#connection[data-status=lost]"));
 }
 
 /// Kills the primary, and returns its successor.
@@ -132,8 +148,9 @@ fn open_dump(browser: &Browser, cluster: &Cluster, primary: usize) {
     expect_state(browser, &cluster.nodes[primary].name, "node", "leading");
 }
 
-/// Checks that the highlight follows every recorded transition.
-fn step_through_history(browser: &Browser) {
+/// Checks that the highlight follows every recorded transition, and that the primary `killed` is
+/// not shown as the leader when its successor is promoted.
+fn step_through_history(browser: &Browser, killed: &str) {
     let data: Value = browser.texts("#data")[0].parse().expect("JSON");
     let steps = data["history"].as_array().expect("a list");
     assert!(steps.iter().any(|step| step["flow"] == "promote" && step["to"] == "promoted"));
@@ -147,5 +164,9 @@ fn step_through_history(browser: &Browser) {
         let [member, flow, to] = ["member", "flow", "to"].map(|key| step[key].as_str().expect(key));
         let state = format!(".flow[data-flow={flow}] .state.current[data-state={to}]");
         browser.wait_for(&format!("{} {state}", of("#flows", member)));
+        if (flow, to) == ("promote", "promoted") && member != killed {
+            let shown = browser.texts(&format!("{} span", of("#members button", killed)));
+            assert_eq!(shown, ["down or unreachable"]);
+        }
     }
 }

@@ -67,6 +67,16 @@ function ageText(member, silenceMs) {
 }
 
 /**
+ * Returns the lag of a replica. The replay lag is separate if it is larger.
+ * @param {Member} member
+ */
+function lagTexts({ lag_bytes: received, replay_lag_bytes: replayed }) {
+  if (received == null) return [];
+  if (replayed == null || replayed <= received) return [`lag\u00a0${formatBytes(received)}`];
+  return [`receive lag\u00a0${formatBytes(received)}`, `replay lag\u00a0${formatBytes(replayed)}`];
+}
+
+/**
  * @param {Member} member
  * @param {number} depth
  * @param {number} silenceMs
@@ -77,7 +87,7 @@ function memberCard(member, depth, silenceMs) {
   const facts = [
     member.state + (upstream ? ` from ${upstream}` : ""),
     member.timeline != null && `timeline\u00a0${member.timeline}`,
-    member.lag_bytes != null && `lag\u00a0${formatBytes(member.lag_bytes)}`,
+    ...lagTexts(member),
   ];
   const identity = { "data-key": name, "data-member": name, "data-role": role };
   return html("article.member", { ...identity, class: age && "stale", "--depth": depth },
@@ -154,7 +164,9 @@ function backupFigures(data) {
 function keyFigures({ members, votes, quorum, why }) {
   const leader = why?.no_primary ? undefined : members.find(isLeader);
   const standbys = members.filter((member) => member.sync);
-  const lags = members.flatMap((m) => (m.responsive === false ? [] : (m.lag_bytes ?? [])));
+  const lags = members
+    .filter((member) => member.responsive !== false)
+    .flatMap((member) => member.replay_lag_bytes ?? member.lag_bytes ?? []);
   const mode = standbys.some((member) => member.sync === "quorum") ? "quorum" : "synchronous";
   return [
     figure(leader?.role === "standby_leader" ? "Standby leader" : "Primary",
@@ -168,7 +180,7 @@ function keyFigures({ members, votes, quorum, why }) {
       quorum === false || votes.can_lose === 0),
     figure("Synchronous set", standbys.map((member) => member.name).join(", ") || "Empty",
       standbys.length > 0 ? `${mode} replication` : "no standby confirms commits"),
-    figure("Largest lag", lags.length > 0 ? formatBytes(Math.max(...lags)) : "Unknown",
+    figure("Largest replay lag", lags.length > 0 ? formatBytes(Math.max(...lags)) : "Unknown",
       `${formatCount(lags.length, "replica")} reporting`),
   ];
 }

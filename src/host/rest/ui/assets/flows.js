@@ -9,6 +9,9 @@ import { formatDuration } from "./format.js";
  */
 const KEY_STEPS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1, Enter: 0, " ": 0 };
 
+/** The flows that run next to the others, and are nobody's children. */
+const BESIDE = ["standby", "planned_stop"];
+
 /**
  * The selected state of each flow.
  * @type {Map<string, string>}
@@ -51,15 +54,18 @@ function flowPanel(flow, nowMs) {
  * @param {Member} member
  * @param {Flow[]} flows
  * @param {boolean} isChosen
- * @param {boolean} isOutdated
+ * @param {string | null} remark What limits the knowledge of the flows, or replaces it.
  */
-export function memberButton({ name }, flows, isChosen, isOutdated) {
+export function memberButton({ name }, flows, isChosen, remark) {
   const attributes = { "data-key": name, "data-member": name, "aria-pressed": String(isChosen) };
+  const stack = flows.filter((flow) => !BESIDE.includes(flow.flow)).map((flow) => flow.state);
+  // A standby that merely replicates adds nothing to the state of its node.
+  const beside = flows.filter((flow) => BESIDE.includes(flow.flow) && flow.state !== "replicating");
+  const parts = [stack.join(" › "), ...beside.map((flow) => flow.state)];
+  const states = parts.filter(Boolean).join(" · ");
   return html("button", { type: "button", ...attributes },
     html("b", {}, name),
-    html("span", {},
-      flows.map((flow) => flow.state).join(" › ") || "no flows",
-      isOutdated && flows.length > 0 && " (outdated)"));
+    html("span", {}, states || (remark ?? "no flows"), states && remark && ` (${remark})`));
 }
 
 /**
@@ -71,9 +77,8 @@ export function memberButton({ name }, flows, isChosen, isOutdated) {
 export function renderFlows(member, flows, nowMs, problem) {
   const container = byId("flows");
   container.dataset.member = member;
-  // The innermost flow does the work, and its parents only wait for it. Two flows run next
-  // to them.
-  const beside = flows.filter((flow) => ["standby", "planned_stop"].includes(flow.flow));
+  // The innermost flow does the work, and its parents only wait for it.
+  const beside = flows.filter((flow) => BESIDE.includes(flow.flow));
   const innermostFirst = [...flows.filter((flow) => !beside.includes(flow)).reverse(), ...beside];
   patch(container,
     problem && html("p.notice", {}, problem),

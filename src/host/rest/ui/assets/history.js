@@ -22,13 +22,6 @@ let position = null;
 /** @type {string | undefined} */
 let chosenName;
 
-/** @param {Member} member */
-function flowsOf(member) {
-  if (position == null) return member.flows;
-  const past = steps.slice(0, position + 1);
-  return past.filter((step) => step.member === member.name).at(-1)?.flows ?? [];
-}
-
 /** @param {Data} data */
 function renderSlider(data) {
   const step = position == null ? undefined : steps[position];
@@ -55,18 +48,43 @@ function renderSlider(data) {
 }
 
 /**
- * Returns why the member's flows are missing or outdated, or null if they are current.
+ * What the page knows about a member's flows. `remark` and `problem` are the short and the long
+ * form of why they are missing or outdated.
+ * @typedef {{ flows: Flow[], remark: string | null, problem: string | null }} Known
+ */
+
+/**
  * @param {Member} member
  * @param {number} silenceMs
+ * @returns {Known}
  */
-function flowsProblem(member, silenceMs) {
-  const ageMs = (member.flows_age_ms ?? 0) + silenceMs;
+function latestFlows({ name, flows, flows_age_ms: age, flows_problem: reason }, silenceMs) {
+  const ageMs = (age ?? 0) + silenceMs;
+  const [isOutdated, isUnknown] = [flows.length > 0 && ageMs > 0, flows.length === 0 && reason];
   const parts = [
-    member.flows.length > 0 && ageMs > 0 && `These states are ${formatDuration(ageMs)} old`,
-    member.flows.length === 0 && member.flows_problem && `The states of ${member.name} are unknown`,
-    member.flows_problem,
+    isOutdated && `These states are ${formatDuration(ageMs)} old`,
+    isUnknown && `The states of ${name} are unknown`,
+    reason,
   ];
-  return parts.filter(Boolean).join(": ") || null;
+  const remark = isOutdated ? "outdated" : isUnknown ? "unknown" : null;
+  return { flows, remark, problem: parts.filter(Boolean).join(": ") || null };
+}
+
+/**
+ * @param {Member} member
+ * @param {number} index The index of the displayed step.
+ * @returns {Known}
+ */
+function pastFlows({ name, role }, index) {
+  const past = steps.slice(0, index + 1);
+  const last = past.filter((step) => step.member === name || step.absent.includes(name)).at(-1);
+  if (last && last.member !== name) {
+    const problem = `${name} is down or unreachable at this point.`;
+    return { flows: [], remark: "down or unreachable", problem };
+  }
+  if (last || role === "witness") return { flows: last?.flows ?? [], remark: null, problem: null };
+  const problem = `The states of ${name} are unknown at this point.`;
+  return { flows: [], remark: "unknown", problem };
 }
 
 /**
@@ -85,15 +103,17 @@ export function renderStatecharts(data, silenceMs) {
     chosenName = (preferred ?? known[0] ?? members[0])?.name;
   }
   const chosen = members.find((member) => member.name === chosenName);
-  /** @type {(member: Member) => boolean} */
-  const isOutdated = (member) => !step && (member.flows_age_ms ?? 0) + silenceMs > 0;
-  patch(byId("members"), ...members.map((member) =>
-    memberButton(member, flowsOf(member), member === chosen, isOutdated(member))));
+  /** @type {(member: Member) => Known} */
+  const knownOf = (member) =>
+    (position == null ? latestFlows(member, silenceMs) : pastFlows(member, position));
+  patch(byId("members"), ...members.map((member) => {
+    const { flows, remark } = knownOf(member);
+    return memberButton(member, flows, member === chosen, remark);
+  }));
   // A step can belong to a member that has since been removed.
-  const flows = chosen ? flowsOf(chosen) : (step?.flows ?? []);
+  const shown = chosen ? knownOf(chosen) : { flows: step?.flows ?? [], problem: null };
   const nowMs = data.at_ms - (chosen?.flows_age_ms ?? 0);
-  const problem = chosen && !step ? flowsProblem(chosen, silenceMs) : null;
-  renderFlows(chosenName ?? "The cluster", flows, nowMs, problem);
+  renderFlows(chosenName ?? "The cluster", shown.flows, nowMs, shown.problem);
 }
 
 /**

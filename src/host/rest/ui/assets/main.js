@@ -38,6 +38,11 @@ function renderPage() {
   document.body.dataset.source = latest.source;
 }
 
+/** Scrolls to the section in the address, which was hidden when the browser looked for it. */
+function revealSection() {
+  document.getElementById(location.hash.slice(1))?.scrollIntoView();
+}
+
 /** Requests the data. Returns why that failed, or null. */
 async function request() {
   try {
@@ -58,8 +63,10 @@ async function request() {
 async function poll() {
   try {
     if (document.hidden) return;
+    const isFirst = latest == null;
     requestFailure = await request();
     renderPage();
+    if (isFirst && latest) revealSection();
   } finally {
     setTimeout(poll, POLL_INTERVAL_MS);
   }
@@ -74,6 +81,7 @@ if (embedded) {
   latest = JSON.parse(embedded);
   renderPage();
   if (latest) renderEntries(latest);
+  revealSection();
 } else {
   poll();
 }

@@ -70,7 +70,8 @@ function findingItem({ severity, id, member, sentence, remedy }) {
   return html("li.finding", { "data-key": `${id} ${member}`, "data-severity": severity },
     html("span.severity", {}, SEVERITIES[severity]),
     html("div", {},
-      html("p", {}, member && !sentence.includes(member) && `${member}: `, ...withCode(sentence)),
+      html("p", {},
+        member && !sentence.startsWith(`${member} `) && `${member}: `, ...withCode(sentence)),
       remedyLine(remedy)));
 }
 
@@ -79,6 +80,25 @@ function sourceText(data) {
   if (data.source === "live") return `Live from ${data.node}`;
   if (data.source === "simulation") return "Simulated run";
   return `Dump${data.node ? ` of ${data.node}` : ""}, ${formatTime(data, data.at_ms)}`;
+}
+
+/**
+ * Shows the source of the data. While the data is stale, the style sheet keeps this on the screen.
+ * @param {Data | null} data
+ * @param {string | null} failure
+ */
+function renderConnection(data, failure) {
+  const connection = byId("connection");
+  if (failure || !data) {
+    connection.dataset.status = "lost";
+    patch(connection, "Disconnected", data && ": this page shows old data");
+  } else if (data.source === "live" && data.quorum === false) {
+    connection.dataset.status = "lost";
+    patch(connection, `${data.node} has no quorum: this page may show old data`);
+  } else {
+    connection.dataset.status = data.source === "live" ? "live" : "file";
+    patch(connection, sourceText(data));
+  }
 }
 
 /**
@@ -93,9 +113,7 @@ export function renderOverview(data, failure, silenceMs) {
     data?.quorum === false && quorumNotice(data, silenceMs),
     outage && outage.kind !== "no_quorum" && outageNotice(outage),
     ...(data?.notices ?? []).map((text) => html("p.notice", {}, text)));
-  const connection = byId("connection");
-  connection.dataset.status = failure ? "lost" : data?.source === "live" ? "live" : "file";
-  patch(connection, failure || !data ? "Disconnected" : sourceText(data));
+  renderConnection(data, failure);
   if (!data) return;
   const title = `${data.scope} · Surus`;
   if (document.title !== title) document.title = title;

@@ -80,6 +80,7 @@ interface Member {
   upstream: string | null;
   timeline: number | null;
   lag_bytes: number | null;
+  replay_lag_bytes: number | null;
   sentence: string;
   responsive: boolean | null;
   age_ms: number | null;
@@ -121,6 +122,8 @@ interface Step {
   to: string;
   cause: string;
   flows: Flow[];
+  /** The other members that are down or unreachable from this step until their next one. */
+  absent: string[];
 }
 
 interface Outage {
