@@ -67,7 +67,9 @@ fn try_main(args: &WhatIfArgs) -> Result<i32, Problem> {
     let bytes = read_limited(&args.dump, RECORDING_BYTES_MAX).context(&file)?;
     let text = decode_json(&bytes).context(&file)?;
     let mut dumped = Dumped::parse(&text).context(&file)?;
-    settings::apply(&mut dumped, &args.set)?;
+    for warning in settings::apply(&mut dumped, &args.set)? {
+        eprintln!("warning: {warning}");
+    }
     let actions = parsed(&args.actions, &dumped)?;
     for sentence in assumptions(&dumped) {
         print_line!("note: {sentence}");

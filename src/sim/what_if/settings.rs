@@ -1,21 +1,22 @@
 //! Applies `--set KEY=VALUE` to the dynamic configuration of a dumped cluster.
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::dump::Dumped;
 use surus_pure::api::admin::config::{check, check_values, patched, warnings};
-use surus_pure::config::yaml_value;
+use surus_pure::cluster::state::command::{Command, Outcome};
+use surus_pure::config::{Dynamic, yaml_value};
 use surus_pure::problem::{Problem, ResultExt, problem};
 
 /// The number of leases for which a cluster runs before it is assumed to have adapted to a change.
 const ADAPTATION_TTLS: u64 = 3;
 
-/// Changes the configuration, with the checks of `PATCH /config`.
+/// Changes the configuration, with the checks of `PATCH /config`. Returns that request's warnings.
 ///
 /// # Errors
 /// Returns an error for an invalid value, and for a key that would have no effect.
-pub(super) fn apply(dumped: &mut Dumped, settings: &[String]) -> Result<(), Problem> {
+pub(super) fn apply(dumped: &mut Dumped, settings: &[String]) -> Result<Vec<String>, Problem> {
     if settings.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let mut patch = Map::new();
     for setting in settings {
@@ -28,13 +29,28 @@ pub(super) fn apply(dumped: &mut Dumped, settings: &[String]) -> Result<(), Prob
     let after = patched(&before, &patch.clone().into());
     let checked = check(&patch).and_then(|()| check_values(Some(&before), &after));
     checked.map_err(|answer| problem!("--set: {}", answer.text))?;
-    if let Some(warning) = warnings(Some(&before), &after).first() {
-        return Err(problem!("--set: {warning}"));
-    }
+    patch.iter().try_for_each(|(key, value)| check_effect(&before, key, value))?;
     let ttl_ms = dumped.cluster.dynamic().ttl_ms;
-    dumped.cluster.config = Some(after);
+    let (index, patch) = (dumped.cluster.applied.saturating_add(1), patch.into());
+    if let Outcome::Refused(why) = dumped.cluster.apply(index, Command::PatchConfig { patch }) {
+        return Err(problem!("--set: {why}"));
+    }
     dumped.adaptation_ms = ADAPTATION_TTLS * ttl_ms.max(dumped.cluster.dynamic().ttl_ms);
-    Ok(())
+    Ok(warnings(Some(&before), &after))
+}
+
+/// Refuses a key that causes only a warning, as a misspelled one does.
+fn check_effect(before: &Value, key: &str, value: &Value) -> Result<(), Problem> {
+    let after = patched(before, &json!({ key: value }));
+    let [old, new] = [before, &after].map(|config| {
+        let mut dynamic = Dynamic::from_value(Some(config));
+        dynamic.warnings.clear();
+        dynamic
+    });
+    match warnings(Some(before), &after).first().filter(|_| old == new) {
+        Some(warning) => Err(problem!("--set: {warning}")),
+        None => Ok(()),
+    }
 }
 
 fn parse(setting: &str) -> Result<(&str, Value), Problem> {

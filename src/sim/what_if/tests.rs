@@ -254,6 +254,8 @@ fn changed_setting_is_in_effect_before_the_first_action() {
     assert!(!quorum.has_loss() && quorum.is_available);
     // The isolated leader acknowledges commits until its lease ends.
     assert!(isolated(&["ttl=20"]).lost > 2 * unchanged.lost);
+    assert!(isolated(&["ttl=2"]).lost < unchanged.lost / 2);
+    assert_eq!(isolated(&["pause=true"]).leader, Some(0));
 }
 
 #[test]
