@@ -223,9 +223,13 @@ impl History {
         run(&self.cluster, leader, "SELECT pg_switch_wal(); CHECKPOINT; SELECT pg_reload_conf()");
         wait_until("every archiver to be idle", 240, || self.cluster.nodes.iter().all(is_idle));
         assert!(surviving.len() > STEPS.len(), "{surviving:?}");
+        // Surus archives the WAL that it has set aside without a status file.
+        let mut last = None;
         wait_until("the restore to have every row", 120, || {
             let missing: Vec<u64> = surviving.difference(&self.restored()).copied().collect();
-            println!("the restore lacks the rows {missing:?}");
+            if last.replace(missing.clone()).as_ref() != Some(&missing) {
+                println!("the restore lacks the rows {missing:?}");
+            }
             missing.is_empty()
         });
     }

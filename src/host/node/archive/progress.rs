@@ -11,11 +11,12 @@ use crate::node::task::{Schedule, Scope, Task};
 use crate::os::clock;
 use crate::os::procfs::blocking;
 use crate::postgres::Server;
+use crate::postgres::wal::archive_pending::Originals;
 use crate::postgres::wal::archive_status::Listing;
 use crate::state_files::ARCHIVE_PROGRESS;
 use surus_pure::cluster::Millis;
 use surus_pure::cluster::facts::sql::SqlFacts;
-use surus_pure::postgres::wal::archiving::disposition::{Kind, Role};
+use surus_pure::postgres::wal::archiving::disposition::{Disposition, Kind, Role};
 use surus_pure::postgres::wal::archiving::progress::Progress;
 use surus_pure::postgres::wal::archiving::report::Observation;
 use surus_pure::problem::{Problem, ResultExt};
@@ -172,7 +173,11 @@ impl ArchiveProgress {
         if role == Role::Primary && context.dynamic().safe_defaults {
             report(context, server, &listing, sql).await?;
         }
-        server.update_status_files(&listing, &current(context)).await
+        server.update_status_files(&listing, &current(context)).await?;
+        match role {
+            Role::Standby => set_aside_for_gap(context, server, &listing).await,
+            _ => Ok(()),
+        }
     }
 
     /// Returns the role of a running server, or `None` if its status files must not be changed.
@@ -212,6 +217,21 @@ impl ArchiveProgress {
         self.saved = progress;
         Ok(())
     }
+}
+
+/// Sets aside the segments of a standby that neither the archive nor the primary has. They are then
+/// archived as retained WAL.
+async fn set_aside_for_gap(
+    context: &NodeContext,
+    server: &Server,
+    listing: &Listing,
+) -> Result<(), Problem> {
+    let due = listing.with(&current(context), Disposition::Archive);
+    let names = Vec::from_iter(due.into_iter().map(|(name, _)| name));
+    if !names.is_empty() {
+        server.preserve_unarchived(&names, Originals::Stay).await?;
+    }
+    Ok(())
 }
 
 /// Publishes the progress of this primary. `sql` is older than the `listing`.

@@ -99,7 +99,7 @@ impl Server {
             let is_known = match kind {
                 _ if role == Role::Copy => true,
                 Kind::Segment(id) if id.timeline < timeline => {
-                    let may_inherit = role == Role::Primary && history.contains(id);
+                    let may_inherit = role != Role::FormerPrimary && history.contains(id);
                     switches.is_some() && (!may_inherit || written(path).is_some())
                 }
                 Kind::History { .. } => timeline <= 1 || switches.is_some(),

@@ -156,12 +156,19 @@ impl Rule<'_> {
         let has_lost_status = status == Status::Missing
             && self.first_with_status.is_some_and(|first| first < id)
             && Some(id) < *last;
+        // A primary that was copied during a backlog lacks the segments from before its copy.
+        let is_in_gap = self.progress.backlog().is_some_and(|backlog| {
+            backlog.gap.is_some_and(|(first, _)| first <= id) && id.number < backlog.next.number
+        });
         match role {
             Role::FormerPrimary if status == Status::Ready || has_lost_status => {
                 Disposition::Archive
             }
             Role::Primary if has_lost_status => Disposition::Archive,
             Role::Primary if is_owed && is_earlier && status != Status::Ready => {
+                Disposition::Archive
+            }
+            Role::Standby if is_owed && is_earlier && is_in_gap && !archives_in_recovery => {
                 Disposition::Archive
             }
             Role::Standby if is_owed => Disposition::Retain,

@@ -126,6 +126,15 @@ fn progress_on_abandoned_timeline_hides_no_segment() {
 }
 
 #[test]
+fn standby_archives_segments_that_the_primary_lacks() {
+    let files = [(1, 2, Done), (1, 3, Done), (1, 4, Done), (1, 5, Done), (2, 6, Done)];
+    let (standby, mut progress) = (directory(Role::Standby, &[650], &files), with_backlog());
+    assert!(!standby.dispositions(&progress).contains(&Archive));
+    progress.report(&directory(Role::Primary, &[650], &[(1, 5, Done), (2, 6, Missing)]), at(6));
+    assert_eq!(standby.dispositions(&progress), [Leave, Archive, Archive, Retain, Retain]);
+}
+
+#[test]
 fn gap_is_reported_until_it_is_filled_or_a_later_backup_exists() {
     let successor = directory(Role::Primary, &[650], &[(1, 5, Done), (2, 6, Missing)]);
     let mut reported = with_backlog();
