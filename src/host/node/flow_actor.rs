@@ -19,7 +19,6 @@ use crate::node::{NodeContext, transitions};
 use crate::operations;
 use crate::os::clock;
 use crate::os::rng::random_id;
-use crate::postgres::client::owner::hasten_logins;
 use crate::progress;
 use flow_log::{FlowLog, Transition};
 use ledger::{Ledger, TRANSITIONS_MAX, exit_on_write_error, last_record};
@@ -399,9 +398,6 @@ fn inform_retry_watch(context: &NodeContext, situation: &Situation) {
         dynamic: &dynamic,
         leader: holder.and_then(|id| context.reports(&view).get(id)),
     };
-    if situation.cluster.awaits_member {
-        hasten_logins();
-    }
     let watch = &mut context.flows.borrow_mut().retries;
     watch.observe(situation, surroundings);
     watch.observe_poll(seen.server.sql.as_ref());

@@ -109,7 +109,6 @@ async fn start_or_adopt(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         // `pg_ctl restart` runs until its own server has started, so one of these checks sees it.
         if blocking(is_pg_ctl_stopping).await? == Ok(true) {
             tracing::info!("the start has failed while pg_ctl was stopping a server; trying again");
-            context.seen.borrow_mut().server.died_at = Some(tokio::time::Instant::now());
         } else if server.was_started_by_another(known).await {
             tracing::info!("another program has started PostgreSQL; taking over that server");
         } else {

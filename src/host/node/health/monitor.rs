@@ -20,7 +20,7 @@ use crate::node::task::detach;
 use crate::os::procfs::blocking;
 use crate::os::{clock, pulse};
 use crate::postgres::client::error::Refusal;
-use crate::postgres::client::owner::close_sessions;
+use crate::postgres::client::owner::{close_sessions, hasten_logins};
 use crate::postgres::process::pidfd::ProcessHandle;
 use crate::postgres::replication::shared_monitor;
 use surus_pure::cluster::consistency::{self, Contradiction, Polled};
@@ -311,6 +311,9 @@ async fn query(context: &NodeContext) -> PollResult {
         // A smart shutdown waits for these sessions, in which the query would still succeed.
         close_sessions();
         return Err((None, None));
+    }
+    if context.flows.borrow().retries.is_urgent() {
+        hasten_logins();
     }
     server.connection.statement_ms =
         Some(status_query_timeout_ms(context.dynamic().retry_timeout_ms));

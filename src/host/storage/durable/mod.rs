@@ -113,11 +113,13 @@ impl Database {
 fn open(path: &Path) -> io::Result<Database> {
     create_directory(path)?;
     let lock = lock(path)?;
-    if let Err(error) = reserve::overwrite_in_place(path) {
-        tracing::warn!(%error, "could not turn off copy-on-write; a full disk will end the daemon");
+    if reserve::is_on_btrfs(path) {
+        if let Err(error) = reserve::overwrite_in_place(path) {
+            tracing::warn!(%error, "could not turn off copy-on-write; a full disk ends the daemon");
+        }
+        // A file that has just been replaced must not return after a power failure.
+        sync_directory(path)?;
     }
-    // A file that has just been replaced must not return after a power failure.
-    sync_directory(path)?;
     let is_new = !path.join("db").try_exists()?;
     let acknowledged = path.join("acknowledged");
     if is_new {

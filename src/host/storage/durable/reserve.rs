@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
-use rustix::fs::{FallocateFlags, IFlags, fallocate, fstatfs, ioctl_getflags, ioctl_setflags};
+use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statfs};
 use rustix::io::Errno;
 
 use crate::os::disk_space::DiskSpace;
@@ -55,6 +55,10 @@ pub(crate) fn lend(state_dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
+pub(super) fn is_on_btrfs(database: &Path) -> bool {
+    statfs(database).is_ok_and(|it| it.f_type as u32 == BTRFS)
+}
+
 /// Makes btrfs overwrite the files of `database` in place, so that a commit needs no new blocks.
 /// That turns its checksums off for them, but every record has its own.
 ///
@@ -62,9 +66,6 @@ pub(crate) fn lend(state_dir: &Path) -> io::Result<()> {
 /// Precondition: the caller holds the database's lock, and has opened none of its files.
 pub(super) fn overwrite_in_place(database: &Path) -> io::Result<()> {
     let dir = File::open(database)?;
-    if fstatfs(&dir)?.f_type as u32 != BTRFS {
-        return Ok(());
-    }
     ioctl_setflags(&dir, ioctl_getflags(&dir)? | IFlags::NOCOW)?;
     let copy = database.join("copy");
     for path in ["db", "acknowledged"].map(|name| database.join(name)) {

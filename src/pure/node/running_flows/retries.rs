@@ -209,6 +209,11 @@ impl RetryWatch {
         }
     }
 
+    /// Returns true if the next attempt of any action may end an outage, or stop a second primary.
+    pub fn is_urgent(&self) -> bool {
+        self.circumstances.is_urgent
+    }
+
     /// Returns true if the running delay will be cut short as soon as that is allowed.
     pub fn is_hastened(&self) -> bool {
         self.has_changed || self.circumstances.is_urgent
