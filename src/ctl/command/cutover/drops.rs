@@ -4,7 +4,7 @@ use surus_pure::api::bodies::cluster::Cluster;
 use surus_pure::api::bodies::drops::{Drops, ListedCommit, Object};
 
 use super::output::Output;
-use crate::ctl::args::{Format, Restore};
+use crate::ctl::args::Restore;
 use crate::ctl::client::{Client, Endpoint, decode};
 use crate::ctl::render::table::{self, Column, Row};
 use crate::ctl::{Outcome, select, steps};
@@ -59,7 +59,8 @@ fn text(drops: &Drops) -> String {
         let until = drops.until.as_deref().unwrap_or("now");
         return format!("No table was dropped or truncated between {} and {until}", drops.since);
     }
-    table::render(Format::Pretty, None, &COLUMNS, &Vec::from_iter(drops.commits.iter().map(row)))
+    // A wrapped time or name could not be copied into the next command.
+    table::unabridged(&COLUMNS, &Vec::from_iter(drops.commits.iter().map(row)))
 }
 
 fn row(commit: &ListedCommit) -> Row {

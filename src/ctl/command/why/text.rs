@@ -96,7 +96,8 @@ pub fn cluster(
         page.field("Place", &saved.path);
         page.field("Contents", &saved.description);
         if let Some([first, last]) = &saved.period {
-            page.field("Committed", &format!("from {first} to {last}"));
+            page.field("First at", first);
+            page.field("Last at", last);
         }
         page.field("To do", &saved.remedy);
     }
