@@ -168,7 +168,7 @@ impl Rule<'_> {
             Role::Primary if is_owed && is_earlier && status != Status::Ready => {
                 Disposition::Archive
             }
-            Role::Standby if is_owed && is_earlier && is_in_gap && !archives_in_recovery => {
+            Role::Standby if is_owed && is_in_gap && is_earlier && !archives_in_recovery => {
                 Disposition::Archive
             }
             Role::Standby if is_owed => Disposition::Retain,

@@ -1,4 +1,5 @@
 scenario: Promotions that keep failing are repeated at a decreasing rate
+source: each request to promote uses up a timeline ID
 cluster: {witnesses: 1, heal_at: 880001, write_ms_max: 20000, stream_ms_max: 400}
 environment: {promotion_fails_ms: [40000, 840000]}
 story:
