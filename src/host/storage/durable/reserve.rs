@@ -33,7 +33,9 @@ pub(crate) fn refill(state_dir: &Path) -> io::Result<()> {
     if missing == 0 || DiskSpace::of(state_dir)?.free < missing + FREE_BYTES_MIN {
         return Ok(());
     }
-    Ok(fallocate(&reserve, FallocateFlags::empty(), 0, RESERVE_BYTES)?)
+    // btrfs frees an extent only as a whole, so each step must be a separate one.
+    let mut offsets = (0..RESERVE_BYTES).step_by(STEP_BYTES as usize);
+    Ok(offsets.try_for_each(|at| fallocate(&reserve, FallocateFlags::empty(), at, STEP_BYTES))?)
 }
 
 /// Frees a part of the reserve if the disk is full, so that small files can be created.
