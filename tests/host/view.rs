@@ -76,6 +76,8 @@ fn replay_merges_overlapping_dumps() {
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
     let replay = output("replay n1/dump.json n2/dump.json n1/running-dump.json");
+    let (problems, replay) = replay.split_once("\nTimeline\n").expect("a timeline");
+    assert_eq!(problems.matches("lacks 1 of n1's commits").count(), 1, "{problems}");
     for event in ["and resumed it", "lacks 1 of n1's commits", "PUT /config {\"ttl\": 25}"] {
         assert_eq!(replay.matches(event).count(), 1, "{event}: {replay}");
     }

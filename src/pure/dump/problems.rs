@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::timeline::{DECISION, Entry, FIRST_FAILURE, LOSS};
 use crate::api::events::time;
 
-/// The number of problems of each severity in the list.
+/// The number of problems of each severity in the list. Elections and losses are counted apart.
 const LISTED_MAX: usize = 10;
 /// A problem that returns after this many seconds belongs to a new incident, and is listed anew.
 const INCIDENT_GAP_S: i64 = 3600;
@@ -39,7 +39,7 @@ impl Problems {
         for (index, entry) in entries.iter().enumerate().filter(|(_, it)| it.severity.is_some()) {
             let new = Group { first: index, last: index, count: 0 };
             let wording: BTreeSet<&str> = words(&entry.text).collect();
-            let own = [DECISION, LOSS].contains(&entry.source.as_str()).then_some(index);
+            let own = is_of_failover(entry).then_some(index);
             let group = groups.entry((own, &wording - &names)).or_insert(new);
             if second(index) - second(group.last) > INCIDENT_GAP_S {
                 *group = new;
@@ -51,13 +51,18 @@ impl Problems {
         listed.sort_by_key(|group| Reverse(group.last));
         let mut counts = BTreeMap::new();
         listed.retain(|group| {
-            let count = counts.entry(entries[group.first].severity).or_insert(0_usize);
+            let entry = &entries[group.first];
+            let count = counts.entry((entry.severity, is_of_failover(entry))).or_insert(0_usize);
             *count += 1;
             *count <= LISTED_MAX
         });
         listed.sort_by_key(|group| group.first);
         Problems { omitted: total - listed.len(), listed }
     }
+}
+
+fn is_of_failover(entry: &Entry) -> bool {
+    [DECISION, LOSS].contains(&entry.source.as_str())
 }
 
 /// Returns the words that do not begin with a digit.

@@ -25,6 +25,9 @@ const REPEAT_INTERVAL_S: i64 = 120;
 /// The fatal messages of a standby in every restart or switchover.
 const ROUTINE: [&str; 2] =
     ["terminating walreceiver process due to", "could not send end-of-streaming"];
+/// The fatal messages of a standby whose upstream has stopped. PostgreSQL reconnects by itself.
+const DISCONNECTED: [&str; 2] =
+    ["could not connect to the primary server", "could not receive data from WAL stream"];
 
 /// The journal records of each flow, oldest first.
 pub type Records = BTreeMap<String, Vec<Value>>;
@@ -54,6 +57,9 @@ impl LogLine {
     pub(super) fn severity(&self) -> Option<Severity> {
         match self.level.as_str() {
             "FATAL" if ROUTINE.iter().any(|it| self.text.starts_with(it)) => None,
+            "FATAL" if DISCONNECTED.iter().any(|it| self.text.starts_with(it)) => {
+                Some(Severity::Warning)
+            }
             // The postmaster reports the crash of a child at this level.
             "LOG" if self.text.contains(") was terminated by signal ") => Some(Severity::Error),
             "WARNING" => Some(Severity::Warning),

@@ -103,7 +103,7 @@ fn history(entries: &[Entry]) -> Vec<String> {
     let is_error = |entry: &Entry| entry.severity == Some(Severity::Error) && entry.source != LOSS;
     let lines = [
         last("Last decision", &|entry| entry.source == DECISION),
-        last("Last loss", &|entry| entry.source == LOSS),
+        last("Last loss", &|entry| entry.source == LOSS && entry.severity.is_some()),
         last("Last error", &is_error),
     ];
     let count = |severity| entries.iter().filter(|it| it.severity == Some(severity)).count();

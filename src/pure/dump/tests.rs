@@ -173,7 +173,8 @@ fn each_failover_and_loss_is_listed() {
         entry(3, DECISION, "failover from n2 to n1"),
         entry(4, LOSS, "the new leader lacks 9 commits"),
     ];
-    let listed = super::problems::text(&entries);
+    let later = (10..40).map(|it| entry(it, "surus", &format!("n{it} is slow")));
+    let listed = super::problems::text(&Vec::from_iter(entries.iter().cloned().chain(later)));
     assert!(entries.iter().all(|it| listed.contains(&format!("{it}\n"))), "{listed}");
 }
 
@@ -184,12 +185,20 @@ fn lost_commits_are_an_error_and_verdicts_have_no_empty_inputs() {
         json!([{"member": "n2", "outcome": "refused", "rule": "is slow", "inputs": ""}]);
     let (left, found) =
         (Switch { timeline: 1, at: Lsn(8) }, Found { member: "n2".into(), commits: 3 });
-    dump["cluster"]["losses"] = json!([Loss { at: at(8), left, bytes: 312, found: Some(found) }]);
+    let lost = Loss { at: at(8), left, bytes: 312, found: Some(found) };
+    let found = Some(Found { member: "n1".into(), commits: 0 });
+    dump["cluster"]["losses"] = json!([lost.clone(), Loss { at: at(9), found, ..lost }]);
+    let refused = line(10, "could not connect to the primary server: Connection refused");
+    let postgresql = vec![LogLine { level: "FATAL".into(), ..refused }];
+    add_logs(&mut dump, Logs { postgresql, ..Logs::default() });
     let mut timeline = Timeline::default();
     timeline.add(&dump).expect("the dump is valid");
     let entries = timeline.entries();
     assert_eq!(entries[0].details, ["n2: refused, is slow"]);
-    assert_eq!((entries[3].source.as_str(), entries[3].severity), (LOSS, Some(Severity::Error)));
+    let severities = Vec::from_iter(entries[3..].iter().map(|it| it.severity));
+    assert_eq!(severities, [Some(Severity::Error), None, Some(Severity::Warning)]);
+    let summary = super::summary::text(&dump, &entries);
+    assert!(summary.contains("lacks 3 of n2's commits"), "{summary}");
 }
 
 #[test]

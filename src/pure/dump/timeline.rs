@@ -176,8 +176,7 @@ impl Timeline {
         for (index, cluster) in self.clusters.iter().enumerate() {
             for row in events::of_cluster(cluster) {
                 let logged = self.severities.get(&event_key(&row)).copied();
-                let has_lost_commits = row["commits"].as_u64() > Some(0);
-                let severity = has_lost_commits.then_some(Severity::Error).or(logged);
+                let severity = loss_severity(&row).or(logged);
                 let entry = Entry { severity, ..event(cluster, &row) };
                 // A later state has dated the event, or has counted the loss.
                 let is_outdated = index > 0 && (entry.at.is_empty() || entry.source == LOSS);
@@ -236,6 +235,15 @@ fn transition((index, it): (usize, &Transition)) -> Entry {
         details: vec![format!("because {}", it.text("cause"))],
         transition: Some(index),
         ..Entry::default()
+    }
+}
+
+/// Rates a row of `GET /events` that reports a loss or the possibility of one.
+fn loss_severity(row: &Value) -> Option<Severity> {
+    match (row["kind"].as_str()?, row["commits"].as_u64()) {
+        ("loss", Some(1..)) => Some(Severity::Error),
+        ("loss" | "loss_unknown", None) => Some(Severity::Warning),
+        _ => None,
     }
 }
 

@@ -137,7 +137,13 @@ fn open_dump(browser: &Browser, cluster: &Cluster, primary: usize) {
     assert!(status.expect("surus runs").success());
     let html = fs::read_to_string(&page).expect("read the page");
     assert!(!html.contains("geheim") && !html.contains(MARKUP));
+    let finding =
+        json!({"severity": "warning", "id": "a", "member": "m", "sentence": "/m is full"});
+    let html = html.replacen("\"findings\":[", &format!("\"findings\":[{finding},"), 1);
+    fs::write(&page, html).expect("write the page");
     browser.open(&format!("file://{}", page.display()));
+    browser.wait_for(".finding");
+    assert_eq!(browser.texts(".finding p")[0], "m: /m is full");
     browser.wait_for("body[data-source=dump] .lane .phase");
     browser.wait_for("#entries [data-of=cluster][data-severity=warning]");
     browser.wait_for("#entries.without-flows [data-severity][aria-current]");
