@@ -9,8 +9,10 @@ mod layout;
 #[cfg(feature = "svg")]
 mod svg;
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use super::index::Indexed;
 use super::{Chart, Edge, Text};
 #[cfg(feature = "svg")]
 pub use svg::svg;
@@ -29,7 +31,7 @@ fn id(chart: &Chart, state: usize) -> String {
 /// arrow if they differ only in their trigger.
 pub fn mermaid(chart: &Chart) -> String {
     let mut out = String::from("stateDiagram-v2\n");
-    level(chart, None, 1, &mut out);
+    level(&Indexed::new(chart), None, 1, &mut out);
     for (state, row) in chart.states.iter().enumerate().filter(|(_, row)| row.is_final) {
         let _ = writeln!(out, "    {} --> [*]", id(chart, state));
         debug_assert!(row.initial.is_none(), "a final state has no children");
@@ -67,21 +69,22 @@ fn words(out: &mut String, chart: &Chart, (kind, words): (&str, &[Text])) {
         return;
     }
     let _ = write!(out, "| {kind} | meaning |\n|---|---|\n");
+    let sentences = chart.sentences();
     for word in words {
-        let sentence = chart.sentence(word).unwrap_or_default();
+        let sentence = sentences.get(&**word).copied().unwrap_or_default();
         let _ = writeln!(out, "| `{word}` | {} |", cell(sentence));
     }
     out.push('\n');
 }
 
 /// Writes the states with this parent, each with its children, followed by their transitions.
-fn level(chart: &Chart, parent: Option<usize>, depth: usize, out: &mut String) {
+fn level(chart: &Indexed, parent: Option<usize>, depth: usize, out: &mut String) {
     let indent = "    ".repeat(depth);
     let initial = parent.map_or(Some(chart.initial), |state| chart.states[state].initial);
     if let Some(initial) = initial {
         let _ = writeln!(out, "{indent}[*] --> {}", id(chart, initial));
     }
-    let here = || (0..chart.states.len()).filter(|&state| chart.states[state].parent == parent);
+    let here = || chart.children(parent);
     for state in here().filter(|&state| KEYWORDS.contains(&chart.states[state].name.as_ref())) {
         let name = &chart.states[state].name;
         let _ = writeln!(out, "{indent}state \"{name}\" as {}", id(chart, state));
@@ -96,25 +99,20 @@ fn level(chart: &Chart, parent: Option<usize>, depth: usize, out: &mut String) {
     }
 }
 
-fn arrows(chart: &Chart, state: usize, indent: &str, out: &mut String) {
-    let edges: Vec<_> = chart.edges_of(state).collect();
-    let mut drawn = vec![false; edges.len()];
-    for index in 0..edges.len() {
-        if drawn[index] {
-            continue;
+fn arrows(chart: &Indexed, state: usize, indent: &str, out: &mut String) {
+    let (mut arrows, mut shared) = (Vec::new(), BTreeMap::new());
+    for edge in chart.edges_of(state) {
+        let new = arrows.len();
+        let at = if plain(edge) { *shared.entry(edge.target).or_insert(new) } else { new };
+        if at == new {
+            arrows.push((edge.target, Vec::new()));
         }
-        let mut labels = vec![];
-        for (other, edge) in edges.iter().enumerate().skip(index) {
-            if other == index
-                || (plain(edge) && plain(edges[index]) && edge.target == edges[index].target)
-            {
-                drawn[other] = true;
-                labels.push(label(chart, edge));
-            }
-        }
+        arrows[at].1.push(label(chart, edge));
+    }
+    for (target, labels) in arrows {
         let label = labels.join(", ");
         let colon = if label.is_empty() { "" } else { " : " };
-        let to = id(chart, edges[index].target.unwrap_or(state));
+        let to = id(chart, target.unwrap_or(state));
         let _ = writeln!(out, "{indent}{} --> {to}{colon}{label}", id(chart, state));
     }
 }

@@ -114,10 +114,12 @@
 #![deny(missing_docs)]
 
 pub mod draw;
+mod index;
 pub mod source;
 pub mod step;
 
 use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
 use std::hash::Hash;
 
@@ -246,22 +248,19 @@ impl Chart {
 
     /// Returns the delays that run in this state. Ancestor states have no delays.
     pub fn delays_of(&self, state: usize) -> impl Iterator<Item = usize> + '_ {
-        let mut seen = Vec::new();
+        let mut seen = BTreeSet::new();
         self.edges_of(state).filter_map(move |edge| match edge.trigger {
-            Trigger::After(delay) if !seen.contains(&delay) => {
-                seen.push(delay);
-                Some(delay)
-            }
+            Trigger::After(delay) if seen.insert(delay) => Some(delay),
             _ => None,
         })
     }
 
     /// Returns the events that this state or its ancestors handle.
     pub fn events_of(&self, state: usize) -> Vec<usize> {
-        let mut events = Vec::new();
+        let (mut events, mut seen) = (Vec::new(), BTreeSet::new());
         for edge in self.ancestry(state).flat_map(|at| self.edges_of(at)) {
             if let Trigger::Event(event) = edge.trigger
-                && !events.contains(&event)
+                && seen.insert(event)
             {
                 events.push(event);
             }
@@ -272,6 +271,15 @@ impl Chart {
     /// Returns the description of an event, guard, action, activity or delay.
     pub fn sentence(&self, name: &str) -> Option<&str> {
         self.vocabulary.iter().find(|(known, _)| known == name).map(|(_, sentence)| &**sentence)
+    }
+
+    /// Returns the result of [`Chart::sentence`] for every name.
+    fn sentences(&self) -> BTreeMap<&str, &str> {
+        let mut all = BTreeMap::new();
+        for (name, sentence) in self.vocabulary.iter() {
+            all.entry(&**name).or_insert(&**sentence);
+        }
+        all
     }
 
     /// Returns an error for each name without a description and each description of an unused name.
@@ -285,14 +293,15 @@ impl Chart {
             ("delay", &self.delays),
         ];
         let names = || kinds.iter().flat_map(|(kind, names)| names.iter().map(move |n| (kind, n)));
-        let missing = names().filter(|(_, name)| {
-            self.sentence(name).is_none_or(|sentence| sentence.trim().is_empty())
+        let sentences = self.sentences();
+        let missing = names().filter(|&(_, name)| {
+            sentences.get(&**name).is_none_or(|sentence| sentence.trim().is_empty())
         });
         let missing = missing.map(|(kind, name)| {
             format!("the {kind} `{name}` has no description in `meta.vocabulary`; add one")
         });
-        let unused =
-            self.vocabulary.iter().filter(|(word, _)| names().all(|(_, name)| name != word));
+        let used: BTreeSet<&Text> = names().map(|(_, name)| name).collect();
+        let unused = self.vocabulary.iter().filter(|(word, _)| !used.contains(word));
         let unused = unused.map(|(word, _)| {
             format!("`meta.vocabulary` describes `{word}`, which the chart does not use; remove it")
         });

@@ -1,14 +1,18 @@
 //! Parses and validates the JSON form of a chart. The [crate documentation](crate) describes the
 //! format and the checks.
 mod check;
+mod cycles;
 mod edges;
 mod form;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::{Chart, StateRow, Text};
 use form::{ChartForm, StateForm};
+
+const NAME_BYTES_MAX: usize = 80;
 
 /// A validation error in a chart.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,8 +38,13 @@ impl Fault {
     }
 
     fn state(state: &str, problem: impl Into<String>) -> Fault {
-        Fault { state: Some(state.to_owned()), problem: problem.into() }
+        Fault { state: Some(shortened(state)), problem: problem.into() }
     }
+}
+
+/// Truncates a name that is too long to be valid, because many errors may repeat it.
+fn shortened(name: &str) -> String {
+    name.chars().take(NAME_BYTES_MAX).collect()
 }
 
 /// See [`Chart::parse`].
@@ -46,7 +55,7 @@ pub(super) fn parse(json: &str) -> Result<Chart, Vec<Fault>> {
     reader.states(&form.states, None);
     reader.chart.initial = reader.initial(None, &form.initial, &form.states).unwrap_or_default();
     reader.edges(&form.states);
-    let Reader { chart, mut faults } = reader;
+    let Reader { chart, mut faults, .. } = reader;
     if faults.is_empty() {
         check::all(&chart, &mut faults);
     }
@@ -71,6 +80,10 @@ fn owned((name, sentence): &(String, String)) -> (Text, Text) {
 struct Reader {
     chart: Chart,
     faults: Vec<Fault>,
+    /// The index of the first state with each name.
+    states: BTreeMap<String, usize>,
+    /// The index of each other name in the table of its kind.
+    words: BTreeMap<(&'static str, String), usize>,
 }
 
 impl Reader {
@@ -89,7 +102,8 @@ impl Reader {
             delays: Cow::Owned(vec![]),
             vocabulary: form.meta.vocabulary.0.iter().map(owned).collect(),
         };
-        let mut reader = Reader { chart, faults: vec![] };
+        let mut reader =
+            Reader { chart, faults: vec![], states: BTreeMap::new(), words: BTreeMap::new() };
         reader.check_name(None, "the chart's id", &form.id);
         if form.description.as_deref().is_none_or(|text| text.trim().is_empty()) {
             reader.faults.push(Fault::chart("the chart has no description; describe what it does"));
@@ -115,7 +129,8 @@ impl Reader {
 
     fn state(&mut self, name: &str, form: &StateForm, parent: Option<usize>) -> usize {
         self.check_name(Some(name), "the name", name);
-        if self.chart.state(name).is_some() {
+        let index = self.chart.states.len();
+        if *self.states.entry(name.to_owned()).or_insert(index) != index {
             self.fault(name, "two states share this name; state names must be unique in a chart");
         }
         if form.description.as_deref().is_none_or(|text| text.trim().is_empty()) {
@@ -136,7 +151,7 @@ impl Reader {
             activity,
         };
         self.chart.states.to_mut().push(row);
-        self.chart.states.len() - 1
+        index
     }
 
     /// Validates a state's tags. The outcome of a flow is part of the chart, so every final state
@@ -164,7 +179,7 @@ impl Reader {
             (None, Some(_)) => self.fault(name, "has `states` but no `initial`"),
             (Some(initial), Some(children)) => {
                 let initial = self.initial(Some(name), initial, children);
-                if let Some(index) = self.chart.state(name) {
+                if let Some(&index) = self.states.get(name) {
                     self.chart.states.to_mut()[index].initial = initial;
                 }
             }
@@ -180,27 +195,27 @@ impl Reader {
         let child = children.0.iter().any(|(name, _)| name == initial);
         if !child {
             let problem = format!("`initial` does not name a direct child state: `{initial}`");
-            self.faults.push(Fault { state: state.map(str::to_owned), problem });
+            self.faults.push(Fault { state: state.map(shortened), problem });
             return None;
         }
-        self.chart.state(initial)
+        self.states.get(initial).copied()
     }
 
     /// Returns the index of a name in its table, adding the name if it is new.
     fn word(
         &mut self,
         state: Option<&str>,
-        kind: &str,
+        kind: &'static str,
         word: &str,
         table: impl Fn(&mut Chart) -> &mut Cow<'static, [Text]>,
     ) -> usize {
-        if let Some(index) = table(&mut self.chart).iter().position(|known| known == word) {
-            return index;
+        let new = table(&mut self.chart).len();
+        let index = *self.words.entry((kind, word.to_owned())).or_insert(new);
+        if index == new {
+            self.check_name(state, &format!("the {kind}"), word);
+            table(&mut self.chart).to_mut().push(Cow::Owned(word.to_owned()));
         }
-        self.check_name(state, &format!("the {kind}"), word);
-        let words = table(&mut self.chart).to_mut();
-        words.push(Cow::Owned(word.to_owned()));
-        words.len() - 1
+        index
     }
 
     /// Checks that a name is snake_case. Names are converted to Rust identifiers and back, so only
@@ -210,12 +225,12 @@ impl Reader {
             part.starts_with(|first: char| first.is_ascii_lowercase())
                 && part.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit())
         };
-        if name == "self" || name.len() > 80 || !name.split('_').all(segment) {
+        if name == "self" || name.len() > NAME_BYTES_MAX || !name.split('_').all(segment) {
             let problem = format!(
                 "{what} `{name}` is not snake_case (lower-case words that begin with a letter, \
                  joined by `_`; not `self`)"
             );
-            self.faults.push(Fault { state: state.map(str::to_owned), problem });
+            self.faults.push(Fault { state: state.map(shortened), problem });
         }
     }
 

@@ -2,20 +2,26 @@
 //!
 //! Each check examines one state. Together they ensure that a machine never stalls with nothing
 //! running and nothing to wait for (promise P5), and that no transition is dead.
-use super::super::{Chart, Trigger};
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::index::Indexed;
+use super::super::{Chart, Edge, Trigger};
 use super::Fault;
+use super::cycles::on_cycle;
 
 /// Runs every check on a chart whose names and targets are valid.
 pub fn all(chart: &Chart, faults: &mut Vec<Fault>) {
-    let reached = reached(chart);
+    let chart = &Indexed::new(chart);
+    let exits = Vec::from_iter((0..chart.states.len()).map(|state| exits(chart, state)));
+    let (entered, loops) = (entered(chart, &exits), decision_cycles(chart));
     for (state, row) in chart.states.iter().enumerate() {
         let problems = [
             compound(chart, state),
-            dead_end(chart, state),
+            dead_end(chart, state, &exits),
             decision(chart, state),
             missing_timeout(chart, state),
-            unreachable_state(chart, state, &reached),
-            decision_cycle(chart, state),
+            (!entered[state]).then(|| "is unreachable: no reachable transition leads here".into()),
+            loops[state].then(|| "`always` forms a cycle that leads back to this state".into()),
         ];
         let problems = problems.into_iter().flatten();
         faults.extend(problems.map(|problem| Fault::state(&row.name, problem)));
@@ -26,7 +32,7 @@ pub fn all(chart: &Chart, faults: &mut Vec<Fault>) {
 
 /// Checks that a compound state has no activity, delay or decision, which belong in its children,
 /// and that a final state has nothing at all.
-fn compound(chart: &Chart, state: usize) -> Option<String> {
+fn compound(chart: &Indexed, state: usize) -> Option<String> {
     let row = &chart.states[state];
     let busy = row.activity.is_some()
         || chart.edges_of(state).any(|edge| !matches!(edge.trigger, Trigger::Event(_)));
@@ -47,11 +53,15 @@ fn compound(chart: &Chart, state: usize) -> Option<String> {
     None
 }
 
+/// Returns the leaf states to which a state's own transitions lead.
+fn exits(chart: &Indexed, state: usize) -> BTreeSet<usize> {
+    chart.edges_of(state).filter_map(|edge| edge.target).map(|to| chart.leaf(to)).collect()
+}
+
 /// Checks that a non-final state or one of its ancestors has a transition to another state.
-fn dead_end(chart: &Chart, state: usize) -> Option<String> {
+fn dead_end(chart: &Chart, state: usize, exits: &[BTreeSet<usize>]) -> Option<String> {
     let row = &chart.states[state];
-    let leaves =
-        |at| chart.edges_of(at).any(|edge| edge.target.is_some_and(|to| chart.leaf(to) != state));
+    let leaves = |at: usize| exits[at].iter().any(|&to| to != state);
     (row.initial.is_none() && !row.is_final && !chart.ancestry(state).any(leaves)).then(|| {
         "has no outgoing transition; add a transition to another state or `\"type\": \
              \"final\"`"
@@ -61,7 +71,7 @@ fn dead_end(chart: &Chart, state: usize) -> Option<String> {
 
 /// Checks that a decision state has nothing else. It is left immediately, so nothing else could
 /// ever happen.
-fn decision(chart: &Chart, state: usize) -> Option<String> {
+fn decision(chart: &Indexed, state: usize) -> Option<String> {
     let decides = |trigger| trigger == Trigger::Always;
     let mixed = chart.edges_of(state).any(|edge| decides(edge.trigger))
         && (chart.states[state].activity.is_some()
@@ -71,10 +81,10 @@ fn decision(chart: &Chart, state: usize) -> Option<String> {
 
 /// Checks that an activity has a timeout. Only a child flow is exempt, because it manages its
 /// timeouts itself.
-fn missing_timeout(chart: &Chart, state: usize) -> Option<String> {
+fn missing_timeout(chart: &Indexed, state: usize) -> Option<String> {
     let activity = &chart.activities[chart.states[state].activity?];
     let child_flow = activity.starts_with("run_") && activity.ends_with("_flow");
-    let timed = chart.delays_of(state).next().is_some();
+    let timed = chart.edges_of(state).any(|edge| matches!(edge.trigger, Trigger::After(_)));
     (!timed && !child_flow).then(|| {
         format!(
             "runs an activity (`{activity}`) but has no `after`; add a timeout (only a child \
@@ -83,55 +93,36 @@ fn missing_timeout(chart: &Chart, state: usize) -> Option<String> {
     })
 }
 
-fn unreachable_state(chart: &Chart, state: usize, reached: &[bool]) -> Option<String> {
-    let inside = |leaf: usize| chart.ancestry(leaf).any(|at| at == state);
-    let entered = (0..chart.states.len()).any(|leaf| reached[leaf] && inside(leaf));
-    (!entered).then(|| "is unreachable: no reachable transition leads here".into())
-}
-
-/// Returns the leaf states that a machine can reach, assuming that every guard can be true.
-fn reached(chart: &Chart) -> Vec<bool> {
-    let mut reached = vec![false; chart.states.len()];
+/// Returns the states that a machine can enter, assuming that every guard can be true.
+fn entered(chart: &Chart, exits: &[BTreeSet<usize>]) -> Vec<bool> {
+    let mut entered = vec![false; chart.states.len()];
     let mut todo = vec![chart.leaf(chart.initial)];
-    while let Some(leaf) = todo.pop() {
-        if !std::mem::replace(&mut reached[leaf], true) {
-            let edges = chart.ancestry(leaf).flat_map(|at| chart.edges_of(at));
-            todo.extend(edges.filter_map(|edge| edge.target).map(|to| chart.leaf(to)));
+    while let Some(at) = todo.pop() {
+        if !std::mem::replace(&mut entered[at], true) {
+            todo.extend(chart.states[at].parent);
+            todo.extend(&exits[at]);
         }
     }
-    reached
+    entered
 }
 
-/// Detects cycles of decisions, which could loop forever.
-fn decision_cycle(chart: &Chart, state: usize) -> Option<String> {
+/// Returns the states on a cycle of decisions, which could loop forever.
+fn decision_cycles(chart: &Indexed) -> Vec<bool> {
     let next = |at: usize| {
         let decisions = chart.edges_of(at).filter(|edge| edge.trigger == Trigger::Always);
-        decisions.filter_map(|edge| edge.target).map(|to| chart.leaf(to))
+        decisions.filter_map(|edge| edge.target).map(|to| chart.leaf(to)).collect()
     };
-    let mut seen = vec![false; chart.states.len()];
-    let mut todo: Vec<usize> = next(state).collect();
-    while let Some(at) = todo.pop() {
-        if at == state {
-            return Some("`always` forms a cycle that leads back to this state".into());
-        }
-        if !std::mem::replace(&mut seen[at], true) {
-            todo.extend(next(at));
-        }
-    }
-    None
+    on_cycle(&Vec::from_iter((0..chart.states.len()).map(next)))
 }
 
 /// Finds transitions that are shadowed by an earlier transition with the same state and trigger.
-fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
-    let edges: Vec<_> = chart.edges_of(state).collect();
-    let shadowed = edges.iter().enumerate().filter(|(index, edge)| {
-        edges[..*index].iter().any(|earlier| {
-            earlier.trigger == edge.trigger
-                && (earlier.guard.is_none() || earlier.guard == edge.guard)
-        })
+fn never_taken(chart: &Indexed, state: usize) -> Vec<String> {
+    let mut earlier = BTreeSet::new();
+    let shadowed = chart.edges_of(state).filter(|edge| {
+        earlier.contains(&(edge.trigger, None)) || !earlier.insert((edge.trigger, edge.guard))
     });
     shadowed
-        .map(|(_, edge)| {
+        .map(|edge| {
             let to = edge.target.map_or("nowhere", |to| &chart.states[to].name);
             let trigger = trigger_text(chart, edge.trigger);
             format!("{trigger} can never lead to {to}: an earlier transition is always taken first")
@@ -141,21 +132,26 @@ fn never_taken(chart: &Chart, state: usize) -> Vec<String> {
 
 /// Finds activity results, delays and decisions that may match no transition, or that match one
 /// without a target. A delay may lack a target while the state's activity continues.
-fn unhandled(chart: &Chart, state: usize) -> Vec<String> {
-    let mut triggers: Vec<_> = chart.edges_of(state).map(|edge| edge.trigger).collect();
+fn unhandled(chart: &Indexed, state: usize) -> Vec<String> {
+    let mut by_trigger = BTreeMap::<Trigger, Vec<&Edge>>::new();
     if chart.states[state].activity.is_some() {
-        triggers.extend([Trigger::Done, Trigger::Error]);
+        by_trigger.extend([Trigger::Done, Trigger::Error].map(|trigger| (trigger, Vec::new())));
     }
-    triggers.retain(|trigger| !matches!(trigger, Trigger::Event(_)));
-    triggers.sort_unstable();
-    triggers.dedup();
-    triggers.into_iter().filter_map(|trigger| unhandled_trigger(chart, state, trigger)).collect()
+    for edge in chart.edges_of(state).filter(|edge| !matches!(edge.trigger, Trigger::Event(_))) {
+        by_trigger.entry(edge.trigger).or_default().push(edge);
+    }
+    let all = by_trigger.iter();
+    all.filter_map(|(trigger, edges)| unhandled_trigger(chart, state, *trigger, edges)).collect()
 }
 
-fn unhandled_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<String> {
-    let edges = || chart.edges_of(state).filter(|edge| edge.trigger == trigger);
+fn unhandled_trigger(
+    chart: &Chart,
+    state: usize,
+    trigger: Trigger,
+    edges: &[&Edge],
+) -> Option<String> {
     let text = trigger_text(chart, trigger);
-    if edges().all(|edge| edge.guard.is_some()) {
+    if edges.iter().all(|edge| edge.guard.is_some()) {
         return Some(format!(
             "{text} may match no transition and be lost; add a final transition without a guard"
         ));
@@ -163,7 +159,7 @@ fn unhandled_trigger(chart: &Chart, state: usize, trigger: Trigger) -> Option<St
     // The state's activity continues after the delay, and its result is still awaited.
     let activity_continues =
         matches!(trigger, Trigger::After(_)) && chart.states[state].activity.is_some();
-    (!activity_continues && edges().any(|edge| edge.target.is_none()))
+    (!activity_continues && edges.iter().any(|edge| edge.target.is_none()))
         .then(|| format!("{text} has no target, so the machine would stall; add a target"))
 }
 

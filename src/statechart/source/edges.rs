@@ -1,9 +1,10 @@
 //! Second pass over the parsed JSON: adds all transitions, now that every target state is known.
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use super::super::{Edge, Trigger};
-use super::Reader;
 use super::form::{EdgeForm, Ordered, StateForm};
+use super::{Reader, shortened};
 
 impl Reader {
     pub fn edges(&mut self, forms: &Ordered<StateForm>) {
@@ -16,22 +17,23 @@ impl Reader {
     }
 
     fn edges_of(&mut self, name: &str, form: &StateForm) {
-        let state = Some(name);
+        let Some(&index) = self.states.get(name) else { return };
+        let (state, source) = (Some(name), (index, name));
         self.check_duplicates(name, "event", &form.on);
         self.check_duplicates(name, "delay", &form.after);
         for edge in form.always.iter().flat_map(|edges| &edges.0) {
-            self.edge(name, Trigger::Always, edge);
+            self.edge(source, Trigger::Always, edge);
         }
         for (event, edges) in &form.on.0 {
             let event = self.word(state, "event", event, |chart| &mut chart.events);
-            edges.0.iter().for_each(|edge| self.edge(name, Trigger::Event(event), edge));
+            edges.0.iter().for_each(|edge| self.edge(source, Trigger::Event(event), edge));
         }
         if let Some(invoke) = &form.invoke {
             invoke.on_done.iter().flat_map(|edges| &edges.0).for_each(|edge| {
-                self.edge(name, Trigger::Done, edge);
+                self.edge(source, Trigger::Done, edge);
             });
             invoke.on_error.iter().flat_map(|edges| &edges.0).for_each(|edge| {
-                self.edge(name, Trigger::Error, edge);
+                self.edge(source, Trigger::Error, edge);
             });
         }
         for (delay, edges) in &form.after.0 {
@@ -40,12 +42,11 @@ impl Reader {
                 self.fault(name, problem);
             }
             let delay = self.word(state, "delay", delay, |chart| &mut chart.delays);
-            edges.0.iter().for_each(|edge| self.edge(name, Trigger::After(delay), edge));
+            edges.0.iter().for_each(|edge| self.edge(source, Trigger::After(delay), edge));
         }
     }
 
-    fn edge(&mut self, source: &str, trigger: Trigger, form: &EdgeForm) {
-        let Some(index) = self.chart.state(source) else { return };
+    fn edge(&mut self, (index, source): (usize, &str), trigger: Trigger, form: &EdgeForm) {
         let guard = form
             .guard
             .as_deref()
@@ -62,7 +63,7 @@ impl Reader {
                     "{} has an unknown target: `{target}` (use a sibling's name, `.child`, or the \
                      full path `#{}.…`)",
                     self.chart.trigger_text(trigger),
-                    self.chart.id
+                    shortened(&self.chart.id)
                 );
                 self.fault(source, problem.trim_start());
             }
@@ -83,14 +84,15 @@ impl Reader {
             (self.chart.states[source].parent, target)
         };
         path.split('.').try_fold(from, |parent, name| {
-            let index = self.chart.state(name)?;
+            let index = *self.states.get(name)?;
             (self.chart.states[index].parent == parent).then_some(Some(index))
         })?
     }
 
     fn check_duplicates<T>(&mut self, state: &str, kind: &str, forms: &Ordered<T>) {
-        for (index, (name, _)) in forms.0.iter().enumerate() {
-            if forms.0[..index].iter().any(|(earlier, _)| earlier == name) {
+        let mut seen = BTreeSet::new();
+        for (name, _) in &forms.0 {
+            if !seen.insert(name) {
                 self.fault(state, format!("the {kind} `{name}` is listed twice"));
             }
         }
