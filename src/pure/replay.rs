@@ -13,6 +13,7 @@ use super::machine::{Flow, FollowsSituation, Input, Machine, Record};
 use super::stored;
 
 pub mod history;
+mod packed;
 
 /// The result of replaying a recorded transition with the current code.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::Value;
 
 use crate::ctl::input::{read_answer, read_json};
 use crate::ctl::render::table::line;
@@ -58,7 +59,7 @@ impl ReplayArgs {
 /// differently or the recordings differ, and 2 if a file cannot be read.
 pub fn run(args: &ReplayArgs) -> i32 {
     let mut recording = Ok(Recording::default());
-    let done = read(args, &args.files, |text| add_to(&mut recording, text));
+    let done = read(args, &args.files, |file| add_to(&mut recording, file));
     let done = done.and_then(|one| match &args.diff {
         Some(other) => {
             let other = read(args, std::slice::from_ref(other), |_| ())?;
@@ -80,27 +81,23 @@ pub fn run(args: &ReplayArgs) -> i32 {
 
 /// Adds a file to the recording, or replaces the recording with the error. The timeline of such a
 /// file may still be readable.
-fn add_to(recording: &mut Result<Recording, Problem>, text: &str) {
+fn add_to(recording: &mut Result<Recording, Problem>, mut file: Value) {
     if let Ok(so_far) = recording
-        && let Err(problem) = so_far.add(text)
+        && let Err(problem) = so_far.add_states(&mut file)
     {
         *recording = Err(problem);
     }
 }
 
-/// Reads the files, and passes the text of each dump to `on_file`. A file may be a pipe.
+/// Reads the files, and passes each file of dumps to `on_file`. A file may be a pipe.
 fn read(
     args: &ReplayArgs,
     files: &[PathBuf],
-    mut on_file: impl FnMut(&str),
+    mut on_file: impl FnMut(Value),
 ) -> Result<Timeline, Problem> {
     let (mut timeline, mut scope) = (Timeline::default(), None);
     for path in files {
-        let text = read_json(path, RECORDING_BYTES_MAX)?;
-        let file = parse_json(&text).context(path.display())?;
-        if file.get("surus_history").is_none() {
-            on_file(&text);
-        }
+        let file = parse_json(&read_json(path, RECORDING_BYTES_MAX)?).context(path.display())?;
         let own = dumps_in(&file).first().map(|dump| dump["config"]["scope"].clone());
         if *scope.get_or_insert(own.clone()) != own {
             return Err(problem!(
@@ -109,6 +106,9 @@ fn read(
             ));
         }
         timeline.add(&file).context(path.display())?;
+        if file.get("surus_history").is_none() {
+            on_file(file);
+        }
     }
     let wanted = |filter: &Option<String>, text: &str| filter.as_ref().is_none_or(|f| f == text);
     let transitions = &mut timeline.history.transitions;

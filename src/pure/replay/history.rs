@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
+use super::packed::{Packed, pack, unpack};
 use super::{Replay, replay_transition};
 use crate::problem::{Problem, ResultExt, problem};
 
@@ -16,7 +17,8 @@ pub struct Transition {
     pub flow: String,
     /// Time of the transition as stored in the file: wall-clock time or simulated milliseconds.
     pub at: String,
-    /// The journal record, including its input if that was stored.
+    /// The journal record, including its input if that was stored. In a [`History`], the input
+    /// and the knowledge are packed.
     pub record: Value,
 }
 
@@ -149,16 +151,20 @@ impl History {
         if record.get("to").is_none_or(|to| !to.is_string()) {
             return Err("a record has no `to`".into());
         }
-        self.transitions.push(Transition { node, flow, at, record: record.clone() });
+        let mut record = record.clone();
+        record.as_object_mut().into_iter().for_each(pack);
+        self.transitions.push(Transition { node, flow, at, record });
         Ok(())
     }
 
     /// Replays the transition at the given index with the current code.
     pub fn replay(&self, index: usize) -> Replay {
         let after = &self.transitions[index];
-        let earlier = self.transitions[..index].iter().rev();
-        let before = earlier.clone().find(|t| t.same_machine(after) && t.seq() < after.seq());
-        replay_transition(&after.flow, before.map(|before| &before.record), &after.record)
+        // A machine's first record has no predecessor, for which the search would read all others.
+        let earlier = &self.transitions[..if after.text("from").is_empty() { 0 } else { index }];
+        let before = earlier.iter().rfind(|t| t.same_machine(after) && t.seq() < after.seq());
+        let before = before.map(|before| unpack(&before.record));
+        replay_transition(&after.flow, before.as_deref(), &unpack(&after.record))
     }
 
     /// Returns the first index at which two histories differ, or `None` if they are the same.
@@ -181,12 +187,12 @@ impl History {
     }
 }
 
-/// Parses the text of a file without interpreting it.
+/// Parses the text of a file, and packs its records.
 ///
 /// # Errors
 /// Returns an error with the line and column of invalid JSON.
 pub fn parse_json(text: &str) -> Result<Value, Problem> {
-    serde_json::from_str(text).map_err(|error| {
+    serde_json::from_str(text).map(|Packed(file)| file).map_err(|error| {
         let (line, column) = (error.line(), error.column());
         problem!("line {line}, column {column}: invalid or truncated JSON: {error}")
     })

@@ -72,16 +72,24 @@ impl Recording {
             self.simulation = Some(simulation(&History::parse(text)?, &file)?);
             return Ok(());
         }
+        self.add_states(&mut file)?;
+        self.timeline.add(&file)
+    }
+
+    /// Adds the members' states in a parsed file of dumps, which suffices for [`recorded_members`].
+    ///
+    /// # Errors
+    /// Returns an error if the file has no dumps, or does not belong together with the earlier ones.
+    pub fn add_states(&mut self, file: &mut Value) -> Result<(), Problem> {
         for (name, error) in file["unreachable"].as_object().into_iter().flatten() {
             self.unreachable.insert(name.clone(), error.as_str().unwrap_or_default().into());
         }
         // Earlier versions wrote dumps that are not safe to publish.
         match file.get_mut("dumps").and_then(Value::as_array_mut) {
             Some(dumps) => dumps.iter_mut().for_each(hide_private),
-            None => hide_private(&mut file),
+            None => hide_private(file),
         }
-        dumps_in(&file).iter().try_for_each(|dump| self.add_dump(Dump::read(dump)?))?;
-        self.timeline.add(&file)
+        dumps_in(file).iter().try_for_each(|dump| self.add_dump(Dump::read(dump)?))
     }
 
     fn add_dump(&mut self, dump: Dump) -> Result<(), Problem> {
