@@ -108,7 +108,7 @@ impl Node<'_> {
         }
         let is_idle = |name: &String| {
             let found = find_slot(&self.sql.slots, name);
-            !kept.contains(name) && found.is_some_and(|slot| slot.physical && !slot.active)
+            found.is_some_and(|slot| slot.physical && !slot.active) && !kept.contains(name)
         };
         let idle = match keeps_unused_slots(self) {
             true => Vec::new(),

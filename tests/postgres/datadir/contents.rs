@@ -182,6 +182,10 @@ async fn slots_are_created_and_only_named_slots_are_dropped() {
     }
     let changes = server.change_slots(&make(&["Not A Slot"]), &[]).await.expect("slots");
     assert!(changes.problems[0].contains("Not A Slot"), "{changes:?}");
+    let many = Vec::from_iter((0..1000).map(|number| (format!("s{number}"), Step::Make)));
+    let changes = server.change_slots(&many, &[]).await.expect("slots");
+    let skipped = format!("{} more slots do not fit", 990 - changes.created.len());
+    assert_eq!(changes.problems[10..], [skipped]);
 }
 
 /// PostgreSQL does not start if `wal_level` is lowered while a logical slot exists. An operator who

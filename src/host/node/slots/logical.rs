@@ -19,6 +19,7 @@ use crate::os::procfs::{blocking, blocking_serialized};
 use crate::postgres::Server;
 use crate::postgres::conf::files::ConfFiles;
 use crate::postgres::replication::logical_slots::SlotSessions;
+use crate::postgres::replication::physical_slots::{NO_FREE_SLOT, REFUSALS_MAX};
 use crate::state_files::LOGICAL_SLOTS;
 use promotion::evaluate_slots;
 use surus_pure::backoff::{Backoff, Limits};
@@ -297,7 +298,8 @@ async fn lead(context: &Rc<NodeContext>, server: &Server, sql: &SqlFacts) -> Res
     let (known, wanted) = (evaluate_slots(context, server, sql).await?, wanted(&context.dynamic()));
     // A slot that cannot be created must not block the remaining slots.
     let mut refused = Vec::new();
-    for (name, decoding) in wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots)) {
+    let mut missing = wanted.iter().filter(|(name, _)| known.is_missing(name, &sql.slots));
+    for (name, decoding) in missing.by_ref() {
         match with_backoff(context, "create", name, server.create_logical_slot(name, decoding))
             .await
         {
@@ -311,9 +313,17 @@ async fn lead(context: &Rc<NodeContext>, server: &Server, sql: &SqlFacts) -> Res
                 }
                 monitor::poll(context, 0).await;
             }
-            Err(problem) => refused.push(format!("could not create slots.{name}: {problem}")),
+            Err(problem) => {
+                refused.push(format!("could not create slots.{name}: {problem}"));
+                if problem.sqlstate() == Some(NO_FREE_SLOT) && refused.len() >= REFUSALS_MAX {
+                    break;
+                }
+            }
         }
     }
+    let unlisted = missing.count() + refused.len().saturating_sub(REFUSALS_MAX);
+    refused.truncate(REFUSALS_MAX);
+    refused.extend((unlisted > 0).then(|| format!("{unlisted} more slots are missing")));
     let refusal = (!refused.is_empty()).then(|| refused.join("; "));
     context.seen.borrow_mut().server.failures.logical_slots.clone_from(&refusal);
     refusal.map_or(Ok(()), |text| Err(text.into()))

@@ -15,6 +15,12 @@ const STAND_IN: &str = "'surus_stand_in_' || pg_catalog.pg_backend_pid()";
 const DROP_ATTEMPTS: u32 = 40;
 const DROP_INTERVAL: Duration = Duration::from_millis(25);
 
+/// The SQLSTATE of a creation for which `max_replication_slots` leaves no room.
+pub(crate) const NO_FREE_SLOT: &str = "53400";
+/// The number of such failures after which a round creates no further slots. The configuration may
+/// list thousands.
+pub(crate) const REFUSALS_MAX: usize = 10;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SlotChanges {
     /// Names of slots that were created or recreated.
@@ -45,13 +51,21 @@ impl Server {
             let outcome = change(&session, &urgent::drop_slot(name)).await;
             record(name, outcome, &mut changes.dropped, &mut changes.problems);
         }
+        let (mut refusals, mut skipped) = (0, 0);
         for (name, step) in steps {
+            if *step == Step::Make && refusals >= REFUSALS_MAX {
+                skipped += 1;
+                continue;
+            }
             let outcome = apply_step(&session, name, *step).await;
+            refusals +=
+                usize::from(outcome.as_ref().is_err_and(|it| it.sqlstate() == Some(NO_FREE_SLOT)));
             let mut advanced = Vec::new();
             let is_creation = !matches!(step, Step::Advance(_));
             let done = if is_creation { &mut changes.created } else { &mut advanced };
             record(name, outcome, done, &mut changes.problems);
         }
+        changes.problems.extend((skipped > 0).then(|| format!("{skipped} more slots do not fit")));
         Ok(changes)
     }
 

@@ -183,7 +183,8 @@ impl LogicalSlotTracker {
                 self.slots.remove(name);
             }
         }
-        for name in found.filter(|name| declared.iter().all(|(other, _)| other != name)) {
+        let declared = BTreeSet::from_iter(declared.iter().map(|(name, _)| name.as_str()));
+        for name in found.filter(|name| !declared.contains(name)) {
             let origin = if self.is_managed(name) { Origin::Withdrawn } else { Origin::Consumer };
             self.undeclared.entry(name.to_owned()).or_insert(origin);
             self.slots.entry(name.to_owned()).or_default();
@@ -242,7 +243,8 @@ impl LogicalSlotTracker {
     /// no replica, so the copies on an adopted one wait for its next start.
     pub(super) fn inherit(&mut self, wanted: &[&str], is_adopted: bool) {
         let first = || wanted.iter().filter(|_| is_adopted).map(|it| (*it).to_owned()).collect();
-        self.inherited.get_or_insert_with(first).retain(|name| wanted.contains(&name.as_str()));
+        let names = BTreeSet::from_iter(wanted.iter().copied());
+        self.inherited.get_or_insert_with(first).retain(|name| names.contains(name.as_str()));
     }
 
     /// Returns true if this replica must not restart automatically for the slot.
@@ -308,10 +310,10 @@ impl LogicalSlotTracker {
         others.for_each(|origin| *origin = Origin::Consumer);
         let to_drop = self.validate_on_leader(&names, sql, begun);
         // A slot that needs no copies any more is left to the operator.
-        let undeclared = &self.undeclared;
+        let (undeclared, followed) = (&self.undeclared, BTreeSet::from_iter(names.iter().copied()));
         self.slots.retain(|name, state| {
             state.lost
-                || names.contains(&name.as_str())
+                || followed.contains(name.as_str())
                 || undeclared.get(name) != Some(&Origin::Consumer)
         });
         self.forget(&names, &sql.slots);
@@ -396,11 +398,12 @@ impl LogicalSlotTracker {
     /// A leader remembers the undeclared slots that it has lost, so that the replicas can tell them
     /// from slots that were dropped.
     fn forget(&mut self, wanted: &[&str], own: &[Slot]) {
-        let exists = |name: &str| own.iter().any(|slot| slot.name == name);
+        let existing = own.iter().map(|slot| slot.name.as_str());
+        let kept = BTreeSet::from_iter(wanted.iter().copied().chain(existing));
         self.slots.retain(|name, state| {
             let is_undeclared = self.undeclared.get(name) == Some(&Origin::Consumer);
             let is_missed = state.lost && is_undeclared && !self.follows;
-            wanted.contains(&name.as_str()) || exists(name) || is_missed
+            kept.contains(name.as_str()) || is_missed
         });
         self.undeclared.retain(|name, _| self.slots.contains_key(name));
         self.ahead.retain(|name, _| self.slots.contains_key(name));
