@@ -4,24 +4,8 @@
 //! character. Files and request bodies can be UTF-8, or UTF-16 with a byte order mark, and can have
 //! CRLF line endings.
 //!
-//! The readers enforce these limits. A larger file is refused before it is read, and a pipe or
-//! device is read only up to the limit.
-//!
-//! | Input | Size | Levels of nesting |
-//! |---|---|---|
-//! | A node's configuration files | 16 MiB; 250,000 keys and values with aliases expanded | 64 |
-//! | Dynamic configuration | 1 MiB of compact JSON | 64 |
-//! | REST request body | 1 MiB | 64 |
-//! | REST request line and headers | 128 KiB, 96 headers | |
-//! | `Warning` headers of a response | 8 of about 300 characters | |
-//! | REST response that `surus ctl` reads | 64 MiB | 127 |
-//! | YAML for `surus ctl edit-config` | 16 MiB; 250,000 keys and values | 64 |
-//! | SQL for `surus ctl query` | 16 MiB | |
-//! | Dump, simulation history or snapshot | 64 MiB | 127 |
-//! | Chart | 1 MiB; 100 states and 500 transitions to draw it as SVG | 127 |
-//! | Scenario or coverage file of `surus sim` | 1 MiB | |
-//! | Certificate, key or revocation list file | 16 MiB | |
-//! | `raft.token_file`, or an answer to a prompt | 64 KiB | |
+//! The readers enforce the size limits in `docs/limits.md`. A larger file is refused before it is
+//! read, and a pipe or device is read only up to the limit.
 use std::collections::BTreeSet;
 
 use encoding_rs::UTF_8;

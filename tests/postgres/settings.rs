@@ -106,24 +106,79 @@ async fn stored_value_that_postgres_refuses_is_omitted_and_reported() {
     assert_eq!(config_files::check_settings(&daemon.0, &unrelated).await, Ok(()));
 }
 
-#[test]
-fn validate_without_data_reports_refused_values() {
-    let Some(fixture) = Fixture::new() else { return };
+/// Returns the output of `validate` for an invalid file that ends with `settings`, after line 10.
+fn errors_of(settings: &str) -> Option<String> {
+    let fixture = Fixture::new()?;
     let (dir, file) = (fixture.dir.path().display(), fixture.dir.path().join("surus.yml"));
     let text = format!(
         "scope: s\nname: n\nrestapi: {{listen: '127.0.0.1:1'}}\n\
          bootstrap: {{dcs: {{postgresql: {{parameters_primary: {{nosuch: 1}}}}}}}}\n\
          raft: {{data_dir: {dir}/state, self_addr: '127.0.0.1:2'}}\n\
          postgresql:\n  listen: 127.0.0.1:3\n  data_dir: {dir}/data\n  pgpass: {dir}/pgpass\n  \
-         authentication: {{superuser: {{username: a}}, replication: {{username: b}}}}\n{INVALID}"
+         authentication: {{superuser: {{username: a}}, replication: {{username: b}}}}\n{settings}"
     );
     std::fs::write(&file, text).expect("written");
     let mut validate = Command::new(env!("CARGO_BIN_EXE_surus"));
     let output = validate.args(["validate", "-i"]).arg(&file).output().expect("the command runs");
     let printed = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{printed}");
+    Some(printed.into_owned())
+}
+
+#[test]
+fn validate_without_data_reports_refused_values() {
+    let Some(printed) = errors_of(INVALID) else { return };
     let in_dcs = "bootstrap.dcs.postgresql.parameters_primary.nosuch";
     for key in INVALID_KEYS.into_iter().chain([in_dcs]) {
         assert!(printed.contains(&format!(" {key}: ")), "{key}: {printed}");
+    }
+}
+
+/// A bisection for each of them would keep every start and promotion from checking its settings.
+#[actix::test]
+async fn many_invalid_entries_are_rejected_without_bisecting_all() {
+    let Some(fixture) = Fixture::new() else { return };
+    let daemon = RealNode::new(fixture.dir.path(), "").await;
+    let unknown = Value::from_iter((0..5000).map(|n| (format!("p{n}"), 1)));
+    let rules = Value::from_iter((0..5000).map(|n| format!("m{n} /( c")));
+    let cases = vec![
+        (parameters(unknown), "parameters.p0: unrecognized configuration parameter"),
+        (json!({"postgresql": {"pg_ident": rules}}), "`m0 /( c`"),
+    ];
+    assert_refused(&daemon, cases).await;
+}
+
+#[actix::test]
+async fn every_stored_value_is_checked_however_many_are_invalid() {
+    let Some(fixture) = Fixture::new() else { return };
+    let invalid: String = (0..30).map(|n| format!("app.{n}x: 1, p{n}: 1, ")).collect();
+    let section = format!("  parameters: {{{invalid}work_mem: 1MB}}\n");
+    let daemon = RealNode::new(fixture.dir.path(), &section).await;
+    let server = daemon.0.server().expect("the node has a server");
+    let files = config_files::files(&daemon.0, &server, Some(&None)).await.expect("files");
+    let conf = files.postgresql_conf.expect("postgresql.conf is generated");
+    assert_eq!(setting_in(&conf, "work_mem").as_deref(), Some("1MB"));
+    assert_eq!(host::collect_host_facts(&daemon.0).await.refused_settings.len(), 60);
+}
+
+#[test]
+fn validate_reports_errors_of_large_file_with_their_lines() {
+    let custom = (0..600).map(|n| format!("    app.p{n}: 1\n"));
+    let unknown = (0..600).map(|n| format!("    p{n}: 1\n"));
+    let given: String = custom.chain(unknown).collect();
+    let rules: String = (0..30).map(|n| format!("  - m{n} /( c\n")).collect();
+    let Some(printed) =
+        errors_of(&format!("  parameters:\n{given}    z.1x: 1\n  pg_ident:\n{rules}"))
+    else {
+        return;
+    };
+    assert_eq!(printed.matches("unrecognized configuration parameter \"p").count(), 600);
+    for expected in [
+        ":1211: postgresql.parameters.p599: ",
+        ":1212: postgresql.parameters.z.1x: ",
+        ":1215: postgresql.pg_ident: PostgreSQL could not load `m1 /( c`",
+        "postgresql: has at least 20 invalid values or rules, and the rest was not checked",
+    ] {
+        assert!(printed.contains(expected), "{expected}: {printed}");
     }
 }

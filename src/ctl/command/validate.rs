@@ -1,4 +1,5 @@
 //! `validate`: reports all errors in a configuration.
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use crate::ctl::config_file::variable;
@@ -70,10 +71,12 @@ pub(crate) fn check(path: &Path, reading: Reading) -> Checked {
         checked.advice.extend(check_compatibility(config));
     }
     // The parser only warns about a value of bootstrap.dcs that is an error on a new node.
-    let repeats = |warning: &Fault, error: &Fault| {
-        warning.key == error.key && warning.message.starts_with(&error.message)
-    };
-    checked.warnings.retain(|warning| !checked.errors.iter().any(|error| repeats(warning, error)));
+    let mut errors = BTreeMap::<&str, Vec<&str>>::new();
+    checked.errors.iter().for_each(|it| errors.entry(&it.key).or_default().push(&it.message));
+    checked.warnings.retain(|warning| {
+        let mut of_key = errors.get(warning.key.as_str()).into_iter().flatten();
+        !of_key.any(|error| warning.message.starts_with(error))
+    });
     checked.advice.extend(exposures(path, reading.config.as_ref()));
     checked
 }
@@ -82,7 +85,8 @@ fn check_with_postgresql(adoption: &AdoptionCheck, checked: &mut Checked) -> Res
     let (config, locate) = (&adoption.config, |fault| adoption.locate(fault));
     let mut refused = check_settings(config)
         .map_err(|problem| format!("could not check the settings with PostgreSQL: {problem}"))?;
-    refused.retain(|fault| checked.errors.iter().all(|known| known.key != fault.key));
+    let known = BTreeSet::from_iter(checked.errors.iter().map(|fault| &fault.key));
+    refused.retain(|fault| !known.contains(&fault.key));
     checked.errors.extend(refused.into_iter().map(locate));
     let overridden = check_overrides(config)
         .map_err(|problem| format!("could not check for overridden settings: {problem}"))?;

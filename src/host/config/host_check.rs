@@ -1,5 +1,6 @@
 //! Checks the configuration against this host: missing programs, foreign data and ports in use.
 //! [`CHECKS`] lists the checks of `validate`, of the daemon's start and of `doctor`.
+use std::cell::OnceCell;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::os::fs::is_not_data;
 use crate::os::{debian, listen};
 use crate::peer::{Pki, PkiError};
 use surus_pure::config::parse::diagnostics::Place;
-use surus_pure::config::{Config, Fault, HostPort, Postgresql, find_place};
+use surus_pure::config::parse::places::Places;
+use surus_pure::config::{Config, Fault, HostPort, Postgresql};
 use surus_pure::doctor::Finding;
 use surus_pure::postgres::version::Version;
 use surus_pure::problem::Problem;
@@ -27,6 +29,7 @@ const POSTGRESQL_LISTEN: &str = "postgresql.listen";
 /// Collects validation errors, each with the file and line of its configuration key.
 struct HostCheck {
     parts: Vec<(String, String)>,
+    places: OnceCell<Places>,
     source: Arc<str>,
     faults: Vec<Fault>,
 }
@@ -35,6 +38,7 @@ impl HostCheck {
     fn new(config: &Config) -> HostCheck {
         HostCheck {
             parts: parts(&config.path).unwrap_or_default(),
+            places: OnceCell::new(),
             source: Arc::from(config.path.display().to_string()),
             faults: Vec::new(),
         }
@@ -42,16 +46,11 @@ impl HostCheck {
 
     fn place(&self, key: &str) -> Place {
         let unknown_location = Place { source: self.source.clone(), line: None };
-        find_place(&self.parts, key).unwrap_or(unknown_location)
+        self.places().of_key(key).unwrap_or(unknown_location)
     }
 
-    /// Returns the line of a rule in the list that starts at `list`, if it is written literally.
-    fn line_of_rule(&self, list: &Place, rule: &str) -> Option<usize> {
-        let (_, text) = self.parts.iter().find(|(name, _)| **name == *list.source)?;
-        let (start, rule) = (list.line?, rule.lines().next()?);
-        let is_rule = |line: &str| line.trim_matches([' ', '-', '"', '\'']) == rule.trim();
-        let mut lines = text.lines().zip(1..).skip(start.saturating_sub(1));
-        lines.find_map(|(line, number)| is_rule(line).then_some(number))
+    fn places(&self) -> &Places {
+        self.places.get_or_init(|| Places::new(&self.parts))
     }
 
     fn fault(&mut self, key: &str, message: String) {
@@ -216,7 +215,7 @@ pub fn check_settings(config: &Config) -> Result<Vec<Fault>, Problem> {
     let mut host = HostCheck::new(config);
     for settings::Refused { key, reason, rule } in settings::refused(config)? {
         let mut place = host.place(&key);
-        place.line = rule.and_then(|rule| host.line_of_rule(&place, &rule)).or(place.line);
+        place.line = rule.and_then(|rule| host.places().line_of_rule(&place, &rule)).or(place.line);
         host.faults.push(Fault::new(&place, &key, reason));
     }
     Ok(host.faults)

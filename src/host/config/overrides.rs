@@ -1,6 +1,6 @@
 //! Finds the operator's PostgreSQL settings and rules that Surus would override or ignore, for
 //! `validate`. `bootstrap.dcs` is the dynamic configuration.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::settings::with_scratch_server;
 use crate::postgres::Server;
@@ -54,13 +54,9 @@ pub(super) fn find(
     let is_lost = |line: &&Setting| used.iter().all(|it| it.get(&line.name) != Some(&line.value));
     warnings.extend(files.iter().filter(is_lost).filter_map(|line| removed_line(line, &dynamic)));
     warnings.extend(unused_rules(config, own, &settings).map(|(key, why)| locate(&key, why)));
-    let mut unique = Vec::new();
-    for warning in warnings {
-        if !unique.contains(&warning) {
-            unique.push(warning);
-        }
-    }
-    Ok(unique)
+    let mut seen = BTreeSet::new();
+    warnings.retain(|warning| seen.insert(warning.clone()));
+    Ok(warnings)
 }
 
 /// Returns the values that the daemon would set for a server with `role`.

@@ -1,4 +1,5 @@
 //! Checks the PostgreSQL settings and rules in a node's configuration file, for `validate`.
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::DirBuilderExt;
 
@@ -20,7 +21,7 @@ use surus_pure::postgres::version::Version;
 use surus_pure::problem::{Problem, ResultExt};
 
 /// A setting or rule that cannot be used.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Refused {
     pub key: String,
     pub reason: String,
@@ -76,12 +77,15 @@ async fn check(
         for refusal in verdict.refusals() {
             let entry = &refusal.entry;
             let rule = (entry.is_rule() && !entry.is_blank()).then(|| entry.text.clone());
-            let fault = Refused { key: entry.key(), reason: refusal.explanation(), rule };
-            if !found.contains(&fault) {
-                found.push(fault);
-            }
+            found.push(Refused { key: entry.key(), reason: refusal.explanation(), rule });
+        }
+        if let Some(reason) = verdict.unfinished() {
+            found.push(Refused { key: "postgresql".into(), reason, rule: None });
+            break;
         }
     }
+    let mut seen = BTreeSet::new();
+    found.retain(|fault| seen.insert(fault.clone()));
     Ok(found)
 }
 
@@ -117,18 +121,19 @@ fn entry_sets(config: &Config, own: &Postgresql, version: Version) -> Vec<Vec<En
     let bootstrap = config.bootstrap.as_ref();
     let dynamic = Dynamic::from_value(bootstrap.map(|section| &section.dcs));
     let (local, settings) = (effective(own, &Dynamic::default()), effective(own, &dynamic));
-    let mut sets: Vec<Vec<Entry>> = Vec::new();
+    let (mut sets, mut seen) = (Vec::<Vec<Entry>>::new(), BTreeSet::new());
     // Other nodes use the values of bootstrap.dcs that this node's file overrides.
     for settings in [settings, dynamic_first(own, &dynamic)] {
         for role in ROLES {
-            let in_file = as_configured(&local, role, version, None);
+            let in_file = BTreeSet::from_iter(as_configured(&local, role, version, None));
             let remote = dynamic.standby_cluster.as_ref();
             let mut entries = as_configured(&settings, role, version, remote);
-            for entry in entries.iter_mut().filter(|entry| !in_file.contains(entry)) {
+            for entry in entries.iter_mut().filter(|entry| !in_file.contains(&**entry)) {
                 entry.section.insert_str(0, "bootstrap.dcs.");
             }
-            let is_new = |entry: &Entry| !sets.iter().flatten().any(|other| other == entry);
-            if sets.len() < ROLES.len() || entries.iter().any(is_new) {
+            let listed = seen.len();
+            seen.extend(entries.iter().cloned());
+            if sets.len() < ROLES.len() || seen.len() > listed {
                 sets.push(entries);
             }
         }

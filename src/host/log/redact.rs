@@ -25,13 +25,10 @@ pub fn register(config: &Config) {
 
 fn remember(all: impl Iterator<Item = String>) {
     let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
-    for secret in all {
-        if secret.chars().count() >= SECRET_CHARS_MIN && !known.contains(&secret) {
-            known.push(secret);
-        }
-    }
+    known.extend(all.filter(|secret| secret.chars().count() >= SECRET_CHARS_MIN));
     // Replace longer secrets first, because they may contain shorter ones.
-    known.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
+    known.sort_by(|one, other| (other.len(), other).cmp(&(one.len(), one)));
+    known.dedup();
 }
 
 fn secrets_of(config: &Config) -> Vec<String> {

@@ -7,20 +7,29 @@ use std::time::{Duration, Instant};
 /// Time without a repetition after which a message counts as new, as its cause must have ended.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
-/// The messages of the last ten minutes, each with the time of its last repetition.
+/// The recent messages, each with the time of its last repetition.
 #[derive(Default)]
-pub struct Warnings(BTreeMap<String, Instant>);
+pub struct Warnings {
+    seen: BTreeMap<String, Instant>,
+    /// The time at which the old messages were last removed.
+    pruned_at: Option<Instant>,
+}
 
 impl Warnings {
     /// Returns true if `message` should be logged.
     pub fn is_new(&mut self, message: &str, now: Instant) -> bool {
-        self.0.retain(|_, at| now < *at + FORGOTTEN_AFTER);
-        self.0.insert(message.to_owned(), now).is_none()
+        let is_old = |at: Instant| now >= at + FORGOTTEN_AFTER;
+        if self.pruned_at.is_none_or(is_old) {
+            self.seen.retain(|_, at| !is_old(*at));
+            self.pruned_at = Some(now);
+        }
+        self.seen.insert(message.to_owned(), now).is_none_or(is_old)
     }
 }
 
 /// The failed checks that have been logged.
-static FAILED_CHECKS: Mutex<Warnings> = Mutex::new(Warnings(BTreeMap::new()));
+static FAILED_CHECKS: Mutex<Warnings> =
+    Mutex::new(Warnings { seen: BTreeMap::new(), pruned_at: None });
 
 /// Replaces `Result::ok` for a check whose caller can continue without an answer.
 pub(crate) trait OrUnknown<T> {

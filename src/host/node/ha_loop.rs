@@ -168,6 +168,9 @@ async fn maintain_server(context: &Rc<NodeContext>, history: &mut HistoryImport)
     status_log::warn_unknown_upstream(context);
 }
 
+/// Further warnings about one configuration would displace the log, and delay the HA loop.
+const LOGGED_WARNINGS_MAX: usize = 100;
+
 /// Makes the replicated configuration effective for subsequent decisions.
 pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     let view = context.view();
@@ -179,10 +182,13 @@ pub fn refresh_dynamic(context: &Rc<NodeContext>) {
     if context.config().refuses_commands {
         dynamic.refuse_commands();
     }
-    for warning in &dynamic.warnings {
+    for warning in dynamic.warnings.iter().take(LOGGED_WARNINGS_MAX) {
         // The parser's warnings already name their source.
         let warning = warning.trim_start_matches("dynamic configuration: ");
         tracing::warn!("dynamic configuration: {warning}");
+    }
+    if let more @ 1.. = dynamic.warnings.len().saturating_sub(LOGGED_WARNINGS_MAX) {
+        tracing::warn!("dynamic configuration: {more} more warnings; see GET /config/warnings");
     }
     // The request for a promotion changes no file, and a reload would prolong the pause of writes.
     let is_request = dynamic.leaves_standby

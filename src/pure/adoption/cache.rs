@@ -1,5 +1,7 @@
 //! Parses, checks and compares the contents of patroni.dynamic.json. The results never contain a
 //! value, because commands and connection strings may be secret.
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value, json};
 
 use crate::api::admin::config::{check, check_slots};
@@ -30,8 +32,9 @@ pub(super) fn parse(text: &str) -> Result<Value, &'static str> {
 /// because Patroni has replaced it in the same way.
 pub(super) fn refused(config: &Value) -> Vec<String> {
     let mut keys = refused_below(&[], config);
+    let mut seen = BTreeSet::from_iter(keys.clone());
     for found in Dynamic::unusable(config).into_iter().filter(|found| found.is_malformed) {
-        if !keys.contains(&found.fault.key) {
+        if seen.insert(found.fault.key.clone()) {
             keys.push(found.fault.key);
         }
     }
@@ -68,9 +71,9 @@ pub fn differing(one: &Value, other: &Value) -> Vec<String> {
 /// Returns a phrase that follows the name of the file.
 pub(crate) fn missing_from(text: &str, config: &Value) -> Result<Vec<String>, &'static str> {
     let saved = parse(text)?;
-    let saved_keys = differing(&saved, &Value::Null);
+    let saved_keys = BTreeSet::from_iter(differing(&saved, &Value::Null));
     // Surus writes the file in Patroni's form, which has more keys than the configuration.
-    let differing_as_written = differing(&saved, &for_patroni(config));
+    let differing_as_written = BTreeSet::from_iter(differing(&saved, &for_patroni(config)));
     let mut keys = differing(&saved, config);
     keys.retain(|key| saved_keys.contains(key) && differing_as_written.contains(key));
     Ok(keys)

@@ -37,7 +37,7 @@ use remote::{RemoteRelation, relation};
 /// Returns the `standby_cluster` section of a configuration if it defines a standby cluster.
 fn section(config: Option<&Value>) -> Option<&Value> {
     let section = config?.get("standby_cluster")?;
-    Dynamic::from_value(config).standby_cluster?;
+    Dynamic::standby_cluster_in(config)?;
     Some(section)
 }
 
@@ -53,10 +53,19 @@ impl ClusterState {
     /// Returns the effective dynamic configuration. A cluster whose `standby_cluster` section was
     /// removed follows its remote until it is promoted.
     pub fn dynamic(&self) -> Dynamic {
-        let mut dynamic = Dynamic::with_defaults(self.config.as_ref(), self.safe_defaults);
+        self.with_remote(Dynamic::with_defaults(self.config.as_ref(), self.safe_defaults))
+    }
+
+    /// Like [`ClusterState::dynamic`], for [`Dynamic::of_keys`]. Consensus uses this function, so
+    /// that a large configuration does not delay the renewal of the lease.
+    pub(crate) fn dynamic_of(&self, keys: &[&str]) -> Dynamic {
+        self.with_remote(Dynamic::of_keys(self.config.as_ref(), keys, self.safe_defaults))
+    }
+
+    fn with_remote(&self, mut dynamic: Dynamic) -> Dynamic {
         if let (None, Some(standby)) = (&dynamic.standby_cluster, &self.standby) {
             let section_only = json!({"standby_cluster": standby.section});
-            dynamic.standby_cluster = Dynamic::from_value(Some(&section_only)).standby_cluster;
+            dynamic.standby_cluster = Dynamic::standby_cluster_in(Some(&section_only));
             dynamic.leaves_standby = dynamic.standby_cluster.is_some();
         }
         dynamic

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::keys::{self, DYNAMIC_NAMES, Key, Kind};
-use super::parse::diagnostics::{Fault, Report};
+use super::parse::diagnostics::{Fault, Place, Report};
 use super::parse::reader::Section;
 use super::parse::tree::{self, Node};
 use super::parse::unknown_keys;
@@ -57,6 +57,31 @@ impl Dynamic {
         dynamic
     }
 
+    /// Parses only the top-level `keys` of `value`, and omits the warnings. The time does not
+    /// depend on the other keys, whose settings get their defaults.
+    pub fn of_keys(
+        value: Option<&Value>,
+        keys: &[&str],
+        defaults: Option<SafeDefaults>,
+    ) -> Dynamic {
+        let source: Arc<str> = Arc::from("dynamic configuration");
+        let entry =
+            |key: &&str| Some(((*key).to_owned(), Node::from_value(value?.get(key)?, &source)));
+        let kind = tree::Kind::Map(keys.iter().filter_map(entry).collect());
+        let tree = Node { place: Place::new(&source, None), kind };
+        settings(&Section::at(&tree, "", &Report::default()), &Findings::default(), defaults)
+    }
+
+    /// Like [`Dynamic::from_value`], but faster because it omits the warnings.
+    pub fn without_warnings(value: Option<&Value>) -> Dynamic {
+        Dynamic::of_keys(value, Dynamic::KEYS, None)
+    }
+
+    /// Parses only `standby_cluster`.
+    pub fn standby_cluster_in(value: Option<&Value>) -> Option<StandbyCluster> {
+        Dynamic::of_keys(value, &["standby_cluster"], None).standby_cluster
+    }
+
     /// Parses only `peer_cluster`, which is cheap enough that the result need not be cached.
     pub(crate) fn peer_cluster_in(value: &Value) -> Option<StandbyCluster> {
         let source = Arc::from("dynamic configuration");
@@ -72,19 +97,23 @@ impl Dynamic {
 
     /// Returns the values that [`Dynamic::from_value`] ignores or replaces.
     pub fn unusable(value: &Value) -> Vec<Unusable> {
-        parse(&Node::from_value(value, &Arc::from("dynamic configuration")), "", None).2
+        Dynamic::findings(value).1
+    }
+
+    /// Returns the warnings and the unusable values.
+    pub(crate) fn findings(value: &Value) -> (Vec<Fault>, Vec<Unusable>) {
+        let tree = Node::from_value(value, &Arc::from("dynamic configuration"));
+        let (_, warnings, unusable) = parse(&tree, "", None);
+        (warnings, unusable)
     }
 }
 
 /// Returns the errors and warnings of a new cluster's configuration, which is at `path` in a file.
 pub(super) fn check_first(node: &Node, path: &str) -> Vec<Fault> {
     let mut node = node.clone();
-    if let tree::Kind::Map(entries) = &mut node.kind {
-        entries.retain(|(key, value)| key != "ttl" || !value.is_null());
-        if entries.iter().all(|(key, _)| key != "ttl") {
-            let kind = tree::Kind::Scalar(default_ttl::DEFAULT_TTL_S.into());
-            entries.push(("ttl".into(), Node { place: node.place.clone(), kind }));
-        }
+    if matches!(node.kind, tree::Kind::Map(_)) && node.get("ttl").is_none() {
+        let kind = tree::Kind::Scalar(default_ttl::DEFAULT_TTL_S.into());
+        node.set(&["ttl"], Node { place: node.place.clone(), kind });
     }
     parse(&node, path, None).1
 }
@@ -96,12 +125,10 @@ fn parse(
 ) -> (Dynamic, Vec<Fault>, Vec<Unusable>) {
     let (report, findings) = (Report::default(), Findings::default());
     let top = Section::at(node, path, &report);
-    let mut dynamic = read(&top, &findings);
-    safe_defaults::read(&top, defaults, &mut dynamic);
+    let dynamic = settings(&top, &findings, defaults);
     // Only the faults of this section are needed here. See `Dynamic::peer_cluster_in`.
     read_peer(&top);
     parameters::check(&top.child("postgresql"), &findings);
-    fit_timings_to_ttl(&top, &mut dynamic);
     warn_unknown_top_level_keys(&top);
     let (mut problems, warnings) = report.finish();
     let unusable = findings.finish(node, path, &problems);
@@ -110,6 +137,13 @@ fn parse(
     }
     problems.extend(warnings);
     (dynamic, problems, unusable)
+}
+
+fn settings(top: &Section, findings: &Findings, defaults: Option<SafeDefaults>) -> Dynamic {
+    let mut dynamic = read(top, findings);
+    safe_defaults::read(top, defaults, &mut dynamic);
+    fit_timings_to_ttl(top, &mut dynamic);
+    dynamic
 }
 
 impl Default for Dynamic {
@@ -313,16 +347,17 @@ fn fit_timings_to_ttl(top: &Section, dynamic: &mut Dynamic) {
 
 /// Warns about each unknown key of the section `name`.
 fn warn_unknown_keys(section: &Section, name: &str) {
-    for (key, _) in section.entries() {
+    for (at, (key, _)) in section.entries().iter().enumerate() {
         if keys::names_in(name).all(|known| known != key) {
-            section.warn(key, unknown_keys::unknown_dynamic(name, key, keys::names_in(name)));
+            section.warn(key, unknown_keys::unknown_dynamic(name, (at, key), keys::names_in(name)));
         }
     }
 }
 
 fn warn_unknown_top_level_keys(top: &Section) {
-    for (key, _) in top.entries().iter().filter(|(key, _)| !DYNAMIC_NAMES.contains(&key.as_str())) {
-        top.warn(key, unknown_keys::unknown_dynamic("", key, DYNAMIC_NAMES.iter().copied()));
+    let unknown = top.entries().iter().filter(|(key, _)| !DYNAMIC_NAMES.contains(&key.as_str()));
+    for (at, (key, _)) in unknown.enumerate() {
+        top.warn(key, unknown_keys::unknown_dynamic("", (at, key), DYNAMIC_NAMES.iter().copied()));
     }
     if top.truthy("primary_race_backoff") {
         let message = "is a Patroni setting and has no effect in Surus, because a superseded leader has \

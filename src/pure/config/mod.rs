@@ -28,9 +28,7 @@ pub use dynamic::model::{
 pub use dynamic::overridden::overridden;
 pub use dynamic::safe_defaults::SafeDefaults;
 pub use parse::diagnostics::Fault;
-pub use parse::load::{
-    Reading, find_place, load, named_password_files, read_for_client, read_parts, whole,
-};
+pub use parse::load::{Reading, load, named_password_files, read_for_client, read_parts, whole};
 pub use parse::yaml::{repair_indentation, value as yaml_value};
 pub use section::bootstrap::{Bootstrap, CreateMethod, CustomMethod};
 pub use section::by_role::RoleSettings;

@@ -23,7 +23,8 @@ const COMMANDS: &str = "before_stop on_cutover on_reload on_restart on_role_chan
 const MODULES: &str = "auto_explain pg_prewarm pg_stat_statements";
 
 fn is_in(list: &str, key: &str) -> bool {
-    list.split_whitespace().any(|word| word == key)
+    // The substring search is much faster, and rejects most keys.
+    list.contains(key) && list.split_whitespace().any(|word| word == key)
 }
 
 fn is_command(key: &str) -> bool {

@@ -281,7 +281,7 @@ impl AppliedState {
     }
 
     fn parse_config(&mut self) {
-        self.dynamic = self.cluster.dynamic();
+        self.dynamic = self.cluster.dynamic_of(Dynamic::KEYS);
     }
 }
 

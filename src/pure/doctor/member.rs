@@ -137,7 +137,7 @@ fn retaining_slot(
     }
     let cluster = &snapshot.view.cluster;
     let member = cluster.members.values().find(|member| slot_name(&member.name) == *name);
-    let is_declared = is_declared(slot, &cluster.dynamic());
+    let is_declared = is_declared(slot, snapshot.dynamic);
     if let Some(member) = member.filter(|_| !is_declared) {
         let remedy = format!(
             "let {} catch up; otherwise Surus drops the slot before the disk is full, and that \

@@ -135,7 +135,7 @@ fn apply_current(
     rows.retain(|row| cluster.history.iter().all(|kept| kept.timeline != row.timeline));
     if !rows.is_empty() {
         cluster.history.splice(..0, rows);
-        let configured = cluster.dynamic().max_timelines_history;
+        let configured = cluster.dynamic_of(&["max_timelines_history"]).max_timelines_history;
         let limit = if configured == 0 { HISTORY_MAX } else { configured };
         let excess = cluster.history.len().saturating_sub(limit);
         cluster.history.drain(..excess);

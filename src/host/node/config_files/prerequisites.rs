@@ -26,8 +26,8 @@ pub(super) async fn check_requirements(
     key: &str,
     mut changed: Parameters,
 ) -> Result<(), Problem> {
-    let own = context.postgresql()?.settings;
-    changed.retain(|name, _| own.parameter(name).is_none());
+    let own = context.postgresql()?.settings.parameter_names();
+    changed.retain(|name, _| !own.contains(&name.to_ascii_lowercase()));
     // If the search path changes too, the libraries are loaded from a different location.
     let value = |name: &str| changed.iter().find(|(other, _)| other.eq_ignore_ascii_case(name));
     for (name, effect) in PRELOADED {

@@ -43,7 +43,7 @@ pub async fn check_settings(context: &NodeContext, change: &Value) -> Result<(),
     }
     let mut next = stored.clone();
     merge(&mut next, change);
-    let [before, after] = [stored, next].map(|config| Dynamic::from_value(Some(&config)));
+    let [before, after] = [stored, next].map(|config| Dynamic::without_warnings(Some(&config)));
     match first_new_refusal(&server, &context.postgresql()?, [&before, &after], changes_tls).await {
         Ok(None) => Ok(()),
         Ok(Some(refusal)) => {
@@ -95,11 +95,15 @@ async fn first_new_refusal(
                 let earlier = check(&before, scope).await?;
                 // A single invalid rule prevents the entire new pg_hba.conf from taking effect.
                 let keeps_hba = hba_rules(&before).eq(hba_rules(&after));
+                let refused = earlier.refused();
                 let is_old =
-                    |it: &Entry| earlier.refuses(it) && (it.kind != Kind::Hba || keeps_hba);
+                    |it: &Entry| refused.contains(it) && (it.kind != Kind::Hba || keeps_hba);
                 if let Some(refusal) = verdict.refusals().find(|it| !is_old(&it.entry)) {
                     return Ok(Some(refusal.clone()));
                 }
+            }
+            if let Some(reason) = verdict.unfinished() {
+                return Err(problem!("the configuration {reason}"));
             }
             checked.push(after);
         }

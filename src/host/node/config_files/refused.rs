@@ -102,7 +102,8 @@ pub(super) fn hba_text(
     verdict: &SettingsCheck,
 ) -> Option<String> {
     let rules: Vec<&Entry> = entries.iter().filter(|entry| entry.kind == Kind::Hba).collect();
-    let above = rules.iter().take_while(|rule| !verdict.refuses(rule));
+    let refused = verdict.refused();
+    let above = rules.iter().take_while(|rule| !refused.contains(**rule));
     let above: Vec<String> = above.map(|rule| rule.text.clone()).collect();
     // A file that cannot be read now must not be replaced.
     let has_earlier_rules = || match server.files().read(&server.config_dir().join("pg_hba.conf")) {
@@ -118,7 +119,8 @@ pub(super) fn hba_text(
 pub(super) fn ident_text(entries: &[Entry], verdict: &SettingsCheck) -> Option<String> {
     let mut rules = entries.iter().filter(|entry| entry.kind == Kind::Ident).peekable();
     rules.peek()?;
-    let accepted = rules.filter(|rule| !verdict.refuses(rule));
+    let refused = verdict.refused();
+    let accepted = rules.filter(|rule| !refused.contains(*rule));
     Some(file_text(&accepted.map(|rule| rule.text.clone()).collect::<Vec<_>>()))
 }
 

@@ -42,7 +42,7 @@ fn action_for_creation(role: Role, adopts: bool) -> Action {
 /// Returns the role of a new cluster's leader according to the cluster's initial configuration. The
 /// node's effective configuration may predate the cluster.
 fn role_at_creation(config: Option<&Value>) -> Role {
-    match Dynamic::from_value(config).standby_cluster {
+    match Dynamic::standby_cluster_in(config) {
         Some(_) => Role::StandbyLeader,
         None => Role::Primary,
     }

@@ -2,24 +2,29 @@
 //!
 //! A running server ignores a configuration that it cannot load, but its next start then fails on
 //! every node. The `postgres` binary is therefore run on the configuration in a scratch directory.
-//! A rejected entry is identified by bisection; the binary's messages are only shown to the
-//! operator.
 mod known;
 mod output;
+mod search;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use crate::log::redact;
 use crate::postgres::Server;
+use search::{CULPRITS_MAX, Found, read, search};
 use surus_pure::postgres::guc::entries::{Entry, Kind};
-use surus_pure::postgres::guc::fallback::fallback;
+use surus_pure::postgres::guc::fallback::{fallback, removed};
 use surus_pure::postgres::guc::managed::is_on_command_line;
 use surus_pure::postgres::guc::settings::Parameters;
-use surus_pure::problem::{Problem, problem};
+use surus_pure::problem::Problem;
 use trial::{Step, Trial};
 
 pub(crate) use output::reason;
+
+/// The number of custom parameters in one trial of [`Scope::Portable`]. PostgreSQL needs quadratic
+/// time to read them. A trial loads no extension, so they do not affect other settings.
+const CUSTOM_PARAMETERS_MAX: usize = 250;
 
 /// Selects what a check takes into account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,7 +77,7 @@ pub struct SettingsCheck {
     known: Vec<Refusal>,
     /// The entries that were given to the binary; `None` if the next check must run it again.
     tried: Option<Vec<Entry>>,
-    found: Vec<Refusal>,
+    found: Found,
     failure: Option<Problem>,
     /// The check of the entries with the earlier settings in place of the rejected ones.
     with_kept: Option<Box<SettingsCheck>>,
@@ -80,11 +85,26 @@ pub struct SettingsCheck {
 
 impl SettingsCheck {
     pub(crate) fn refusals(&self) -> impl Iterator<Item = &Refusal> {
-        self.known.iter().chain(&self.found)
+        self.known.iter().chain(&self.found.refusals)
     }
 
-    pub(crate) fn refuses(&self, entry: &Entry) -> bool {
-        self.refusals().any(|refusal| refusal.entry == *entry)
+    pub(crate) fn refused(&self) -> BTreeSet<&Entry> {
+        self.refusals().map(|refusal| &refusal.entry).collect()
+    }
+
+    /// Returns the `entries` that were not rejected.
+    fn others(&self, entries: &[Entry]) -> Vec<Entry> {
+        let refused = self.refused();
+        entries.iter().filter(|entry| !refused.contains(entry)).cloned().collect()
+    }
+
+    /// Returns a phrase if the check has ended early, which one of [`Scope::Stored`] never does.
+    pub(crate) fn unfinished(&self) -> Option<String> {
+        self.found.is_unfinished.then(|| {
+            format!(
+                "has at least {CULPRITS_MAX} invalid values or rules, and the rest was not checked"
+            )
+        })
     }
 
     /// Returns why the check is incomplete. Entries that were not rejected may then be invalid.
@@ -95,7 +115,7 @@ impl SettingsCheck {
     /// Makes the next check retry the rejected entries. The cause may have been fixed, for example
     /// by installing a locale.
     pub(crate) fn expire_refusals(&mut self) {
-        if !self.found.is_empty() {
+        if !self.found.refusals.is_empty() {
             self.tried = None;
         }
     }
@@ -112,11 +132,11 @@ impl Server {
         parameters: &Parameters,
     ) -> Result<std::collections::BTreeMap<String, String>, Problem> {
         let trial = Trial::begin(self, Scope::Portable).await?;
-        let mut found = Vec::new();
+        let mut found = Found::default();
         let entries =
             surus_pure::postgres::guc::entries::of_settings(Kind::Parameter, "", parameters);
         read(&trial, entries, &mut found).await?;
-        Ok(found.into_iter().map(|refusal| (refusal.entry.name, refusal.reason)).collect())
+        Ok(found.refusals.into_iter().map(|refusal| (refusal.entry.name, refusal.reason)).collect())
     }
 
     /// Finds the entries that PostgreSQL rejects, reusing `previous` if it covers the same entries.
@@ -131,7 +151,7 @@ impl Server {
             Ok(version) => verdict.known = known::refusals(self, entries, version, segment_bytes),
             Err(problem) => verdict.failure = Some(problem),
         }
-        let rest: Vec<Entry> = entries.iter().filter(|it| !verdict.refuses(it)).cloned().collect();
+        let rest = verdict.others(entries);
         if previous.tried.as_ref() == Some(&rest) {
             verdict.found.clone_from(&previous.found);
         } else if verdict.failure.is_none() {
@@ -145,11 +165,9 @@ impl Server {
             return verdict;
         }
         // A failed check does not make a rejected entry valid.
-        for refusal in previous.refusals().filter(|refusal| rest.contains(&refusal.entry)) {
-            if !verdict.refuses(&refusal.entry) {
-                verdict.found.push(refusal.clone());
-            }
-        }
+        let mut open = BTreeSet::from_iter(verdict.others(&rest));
+        let earlier = previous.refusals().filter(|refusal| open.remove(&refusal.entry));
+        verdict.found.refusals.extend(earlier.cloned());
         verdict
     }
 
@@ -162,12 +180,11 @@ impl Server {
         in_effect: &Parameters,
         (verdict, previous): (&mut SettingsCheck, &SettingsCheck),
     ) {
-        let accepted = subject.entries.iter().filter(|entry| !verdict.refuses(entry));
-        let mut entries: Vec<Entry> = accepted.cloned().collect();
-        let accepted = entries.len();
-        for refusal in verdict.known.iter_mut().chain(&mut verdict.found) {
+        let mut entries = verdict.others(subject.entries);
+        let (accepted, removed) = (entries.len(), removed(subject.entries, in_effect));
+        for refusal in verdict.known.iter_mut().chain(&mut verdict.found.refusals) {
             let setting = Some(&refusal.entry).filter(|entry| !entry.is_rule());
-            refusal.kept = setting.and_then(|entry| fallback(entry, subject.entries, in_effect));
+            refusal.kept = setting.and_then(|entry| fallback(entry, &removed, in_effect));
             entries.extend(refusal.kept.clone());
         }
         if entries.len() == accepted {
@@ -175,9 +192,10 @@ impl Server {
         }
         let previous = previous.with_kept.as_deref().cloned().unwrap_or_default();
         let second = self.check_entries(Subject { entries: &entries, ..subject }, &previous).await;
-        let has_conflict = entries[..accepted].iter().any(|entry| second.refuses(entry));
-        for refusal in verdict.known.iter_mut().chain(&mut verdict.found) {
-            refusal.kept.take_if(|kept| has_conflict || second.refuses(kept));
+        let refused = second.refused();
+        let has_conflict = entries[..accepted].iter().any(|entry| refused.contains(entry));
+        for refusal in verdict.known.iter_mut().chain(&mut verdict.found.refusals) {
+            refusal.kept.take_if(|kept| has_conflict || refused.contains(&*kept));
         }
         verdict.with_kept = Some(Box::new(second));
     }
@@ -185,15 +203,22 @@ impl Server {
     async fn try_entries(
         &self,
         Subject { entries, scope, base, .. }: Subject<'_>,
-        found: &mut Vec<Refusal>,
+        found: &mut Found,
     ) -> Result<(), Problem> {
         let of_kind = |kind: Kind| -> Vec<Entry> {
             let wanted = entries.iter().filter(|it| it.kind == kind && !it.refers_to_files());
             wanted.cloned().collect()
         };
         let mut trial = Trial::begin(self, scope).await?;
+        let mut parameters = of_kind(Kind::Parameter);
+        let is_custom = |entry: &mut Entry| scope == Scope::Portable && entry.name.contains('.');
+        let mut count = 0..CUSTOM_PARAMETERS_MAX;
+        let surplus = parameters.extract_if(.., |it| is_custom(it) && count.next().is_none());
+        for batch in Vec::from_iter(surplus).chunks(CUSTOM_PARAMETERS_MAX) {
+            read(&trial, batch.to_vec(), found).await?;
+        }
         // Check each kind separately, as PostgreSQL validates only a parameter's last value.
-        let parameters = read(&trial, of_kind(Kind::Parameter), found).await?;
+        let parameters = read(&trial, parameters, found).await?;
         read(&trial, of_kind(Kind::Recovery), found).await?;
         read(&trial, of_kind(Kind::StandbyCluster), found).await?;
 
@@ -216,56 +241,6 @@ impl Server {
         }
         Ok(())
     }
-}
-
-/// Adds the settings that the binary cannot read to `found`, and returns the accepted ones.
-async fn read(
-    trial: &Trial<'_>,
-    settings: Vec<Entry>,
-    found: &mut Vec<Refusal>,
-) -> Result<Vec<Entry>, Problem> {
-    let searched = search(trial, Step::Read, Vec::new(), settings, found).await?;
-    searched.map_err(|reason| problem!("postgres fails even with an empty configuration: {reason}"))
-}
-
-/// Adds to `found` each of the `suspects` that PostgreSQL rejects in combination with the accepted
-/// entries, and returns the accepted entries. The inner error is the reason why PostgreSQL already
-/// rejects `accepted` by itself, in which case no suspect is at fault.
-async fn search(
-    trial: &Trial<'_>,
-    step: Step,
-    mut accepted: Vec<Entry>,
-    mut suspects: Vec<Entry>,
-    found: &mut Vec<Refusal>,
-) -> Result<Result<Vec<Entry>, String>, Problem> {
-    let mut culprits = Vec::new();
-    while !suspects.is_empty() && trial.run(step, &accepted, &suspects).await?.is_some() {
-        if culprits.is_empty()
-            && let Some(reason) = trial.run(step, &accepted, &[]).await?
-        {
-            return Ok(Err(reason));
-        }
-        // Invariant: the first `good` suspects are accepted, and the first `bad` are rejected.
-        let (mut good, mut bad) = (0, suspects.len());
-        while bad - good > 1 {
-            let middle = good.midpoint(bad);
-            match trial.run(step, &accepted, &suspects[..middle]).await? {
-                None => good = middle,
-                Some(_) => bad = middle,
-            }
-        }
-        accepted.extend(suspects.drain(..good));
-        culprits.push(suspects.remove(0));
-    }
-    accepted.extend(suspects);
-    // A culprit may only have needed a later entry, or a run may have failed for another reason.
-    for entry in culprits {
-        match trial.run(step, &accepted, std::slice::from_ref(&entry)).await? {
-            None => accepted.push(entry),
-            Some(reason) => found.push(Refusal { entry, reason, kept: None }),
-        }
-    }
-    Ok(Ok(accepted))
 }
 
 #[cfg(test)]

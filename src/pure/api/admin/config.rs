@@ -2,6 +2,9 @@
 //!
 //! Patroni stores any value and ignores invalid ones later, whereas Surus rejects an invalid value
 //! immediately. Unknown keys are stored unchanged.
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
+
 use serde_json::{Map, Value};
 
 use crate::api::Answer;
@@ -15,7 +18,7 @@ use crate::config::keys::{self, Key, Kind};
 use crate::config::redact::{HIDDEN, redacted_text};
 use crate::config::section::by_role::{holds_parameters, without_role};
 use crate::config::value::scalar::{parse_bool, parse_int};
-use crate::config::{CrossSite, Dynamic, SynchronousMode};
+use crate::config::{CrossSite, Dynamic, Fault, SynchronousMode};
 use crate::postgres::hba::unreadable;
 use crate::postgres::slot::slot_name;
 
@@ -33,7 +36,8 @@ pub fn with_case_variants_deleted(current: &Value, mut patch: Value) -> Value {
     for (key, given) in sections.into_iter().flatten().filter(|(key, _)| holds_parameters(key)) {
         let stored = current["postgresql"][key.as_str()].as_object();
         let (Some(given), Some(stored)) = (given.as_object_mut(), stored) else { continue };
-        let is_given = |name: &String| given.keys().any(|other| other.eq_ignore_ascii_case(name));
+        let names = BTreeSet::from_iter(given.keys().map(|name| name.to_ascii_lowercase()));
+        let is_given = |name: &String| names.contains(&name.to_ascii_lowercase());
         let others = stored.keys().filter(|name| is_given(name) && !given.contains_key(*name));
         let others: Vec<(String, Value)> = others.map(|name| (name.clone(), Value::Null)).collect();
         given.extend(others);
@@ -70,12 +74,17 @@ pub fn different(current: Option<&Value>, change: &Map<String, Value>) -> Map<St
 /// that already applied before the change are omitted, and so are the values for which
 /// [`check_values`] rejects the change.
 pub fn warnings(before: Option<&Value>, after: &Value) -> Vec<String> {
-    let known = Dynamic::from_value(before).warnings;
-    let now = Dynamic::from_value(Some(after)).warnings;
-    let rejected = before.map(|_| Dynamic::unusable(after)).unwrap_or_default();
-    let is_rejected =
-        |warning: &str| rejected.iter().any(|it| warning.starts_with(&it.fault.to_string()));
-    now.into_iter().filter(|warning| !known.contains(warning) && !is_rejected(warning)).collect()
+    let known = BTreeSet::from_iter(before.map(|it| Dynamic::findings(it).0).unwrap_or_default());
+    let (now, unusable) = Dynamic::findings(after);
+    let rejected = unusable.iter().filter(|_| before.is_some());
+    let rejected = BTreeSet::from_iter(rejected.map(|it| (&*it.fault.key, &*it.fault.message)));
+    // The warning about an unusable value ends with its consequence.
+    let is_rejected = |it: &Fault| {
+        it.message
+            .rsplit_once("; ")
+            .is_some_and(|(problem, _)| rejected.contains(&(&*it.key, problem)))
+    };
+    now.iter().filter(|it| !known.contains(it) && !is_rejected(it)).map(Fault::to_string).collect()
 }
 
 /// Rejects values that no node could use. Null is accepted because it deletes a key in a patch.
@@ -103,10 +112,15 @@ pub fn check(change: &Map<String, Value>) -> Result<(), Answer> {
 /// is already stored. `after` is the complete configuration.
 pub fn check_values(before: Option<&Value>, after: &Value) -> Result<(), Answer> {
     check_slots(before, after)?;
-    let stored = before.map(Dynamic::unusable).unwrap_or_default();
+    let stored =
+        LazyCell::new(|| BTreeSet::from_iter(before.into_iter().flat_map(Dynamic::unusable)));
+    // Every item of a list has the whole list as its value, which is compared only once.
+    let mut compared = BTreeSet::new();
     let is_new = |found: &Unusable| {
-        let key = &found.fault.key;
-        !stored.contains(found) || before.and_then(|it| value_at(it, key)) != value_at(after, key)
+        let value = value_at(after, &found.fault.key);
+        !stored.contains(found)
+            || compared.insert(value.map(std::ptr::from_ref))
+                && before.and_then(|it| value_at(it, &found.fault.key)) != value
     };
     match Dynamic::unusable(after).into_iter().find(is_new) {
         None => Ok(()),

@@ -15,7 +15,7 @@ use crate::postgres::hba::login::Origin;
 pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
     let Some(own) = &snapshot.config.postgresql else { return Ok(()) };
     let with = |dynamic: &Dynamic| local_lockouts(own, &effective(own, dynamic));
-    let (before, after) = (with(snapshot.dynamic), with(&Dynamic::from_value(Some(next))));
+    let (before, after) = (with(snapshot.dynamic), with(&Dynamic::without_warnings(Some(next))));
     match after.iter().find(|found| !before.contains(found)) {
         None => Ok(()),
         Some(found) => {
@@ -27,8 +27,8 @@ pub fn may_write(snapshot: &Snapshot, next: &Value) -> Result<(), Answer> {
 
 /// Returns a warning for each login that `after` blocks and `before` allowed.
 pub fn warnings(snapshot: &Snapshot, before: Option<&Value>, after: &Value) -> Vec<String> {
-    let known = blocked_logins(snapshot, &Dynamic::from_value(before));
-    let now = blocked_logins(snapshot, &Dynamic::from_value(Some(after)));
+    let known = blocked_logins(snapshot, &Dynamic::without_warnings(before));
+    let now = blocked_logins(snapshot, &Dynamic::without_warnings(Some(after)));
     let new = now.iter().filter(|found| !known.contains(found));
     new.map(|found| format!("postgresql.{} {found}", found.key)).collect()
 }

@@ -128,7 +128,8 @@ impl ClusterState {
     /// Checks a new dynamic configuration.
     pub(crate) fn check_config_in_cutover(&self, config: &Value) -> Result<(), String> {
         let Some(record) = self.cutover().filter(|it| it.is_active()) else { return Ok(()) };
-        let (dynamic, noun) = (Dynamic::from_value(Some(config)), record.job.noun());
+        let dynamic = Dynamic::of_keys(Some(config), &["standby_cluster", "pause"], None);
+        let noun = record.job.noun();
         let is_switching = record.stage == Stage::Switching
             || record.stage == Stage::Preparing && record.converts();
         match () {

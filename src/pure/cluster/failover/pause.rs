@@ -110,7 +110,7 @@ impl ClusterState {
 
     /// Updates the pause state. Called after every configuration change.
     pub(crate) fn update_pause(&mut self, index: u64) {
-        let wanted = self.config.is_some() && self.dynamic().pause;
+        let wanted = self.config.is_some() && self.dynamic_of(&["pause"]).pause;
         let handing_over = self.pause.as_ref().is_some_and(|pause| pause.handing_over);
         match (&mut self.pause, wanted) {
             (Some(Pause { resumed: None, .. }), true) | (None, false) => {}

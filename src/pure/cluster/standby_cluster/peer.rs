@@ -90,7 +90,8 @@ impl ClusterState {
                  been repaired and streams"
             ));
         }
-        let (lag, limit) = (end.1.since(shared), self.dynamic().maximum_lag_on_failover);
+        let lag = end.1.since(shared);
+        let limit = self.dynamic_of(&["maximum_lag_on_failover"]).maximum_lag_on_failover;
         if lag > limit {
             let (lag, limit) = (size(lag), size(limit));
             return Err(problem!("{host} is {lag} behind, and maximum_lag_on_failover is {limit}"));

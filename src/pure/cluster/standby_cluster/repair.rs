@@ -115,7 +115,10 @@ impl ClusterState {
         let has_demotion_point =
             own.sql.as_ref().is_some_and(|sql| self.check_demotion_point_replayed(sql).is_ok());
         let restores_backup = own.phase == Phase::Building
-            && self.dynamic().standby_cluster.is_some_and(|section| section.host.is_none());
+            && self
+                .dynamic_of(&["standby_cluster"])
+                .standby_cluster
+                .is_some_and(|section| section.host.is_none());
         let is_superseded = is_same && remote.accepts_writes == Some(true)
             || has_position && (has_diverged(own) && has_demotion_point || restores_backup);
         (is_recorded && follows && is_superseded)

@@ -26,7 +26,10 @@ pub struct Survey {
 
 /// Returns the hosts of `standby_cluster`, or else of `peer_cluster`.
 fn configured(cluster: &ClusterState) -> BTreeSet<String> {
-    let source = cluster.standby.as_ref().and_then(|_| cluster.dynamic().standby_cluster);
+    let source = cluster
+        .standby
+        .as_ref()
+        .and_then(|_| cluster.dynamic_of(&["standby_cluster"]).standby_cluster);
     let hosts = source.or_else(|| cluster.peer()).map(|it| it.hosts()).unwrap_or_default();
     hosts.iter().map(HostPort::to_string).collect()
 }

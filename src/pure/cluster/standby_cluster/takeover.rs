@@ -100,7 +100,7 @@ impl ClusterState {
     pub(super) fn record_promotion(&mut self, index: u64, followed: u32) {
         let order = self.standby.as_ref().and_then(|standby| standby.order.as_ref());
         let is_forced = order.is_some_and(|order| order.even_if_remote_writes);
-        let section = self.dynamic().standby_cluster.filter(|_| !is_forced);
+        let section = self.dynamic_of(&["standby_cluster"]).standby_cluster.filter(|_| !is_forced);
         let hosts = section.map(|section| section.hosts()).unwrap_or_default();
         let is_source = |peer: &&Peer| hosts.iter().any(|at| peer.hosts.contains(&at.to_string()));
         let promotion = Promotion {

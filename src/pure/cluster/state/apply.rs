@@ -342,7 +342,7 @@ impl ClusterState {
         self.history.retain(|old| old.timeline != row.timeline && is_in_history(old));
         self.history.push(row);
         self.pause.iter_mut().for_each(|pause| pause.handing_over = false);
-        let wanted = self.dynamic().max_timelines_history;
+        let wanted = self.dynamic_of(&["max_timelines_history"]).max_timelines_history;
         let limit = if wanted == 0 { HISTORY_MAX } else { wanted };
         let excess = self.history.len().saturating_sub(limit);
         self.history.drain(..excess);

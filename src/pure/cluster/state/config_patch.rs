@@ -12,11 +12,12 @@ pub fn merge(into: &mut Value, patch: &Value) {
         *into = Value::Object(Map::new());
     }
     let Value::Object(into) = into else { return };
-    for (key, value) in patch {
+    // Removing the keys one by one would shift the others each time.
+    if patch.values().any(Value::is_null) {
+        into.retain(|key, _| patch.get(key) != Some(&Value::Null));
+    }
+    for (key, value) in patch.iter().filter(|(_, value)| !value.is_null()) {
         match into.get_mut(key) {
-            _ if value.is_null() => {
-                into.shift_remove(key);
-            }
             Some(old) if old.is_object() && value.is_object() => merge(old, value),
             // A new object is stored as is, because a null under `slots` defines a physical slot.
             _ => {

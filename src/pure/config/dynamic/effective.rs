@@ -2,6 +2,7 @@
 //! configuration.
 use serde_json::{Map, Value};
 
+use crate::config::section::by_role::override_parameters;
 use crate::config::{Callbacks, Dynamic, PgUser, PostgresSettings, Postgresql};
 use crate::postgres::guc::managed::is_owned;
 
@@ -40,8 +41,9 @@ pub fn effective(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
 /// The other local parameters are kept, because dynamic values can depend on them.
 pub fn dynamic_first(config: &Postgresql, dynamic: &Dynamic) -> PostgresSettings {
     let mut settings = dynamic.postgresql.clone();
+    let mut names = settings.parameter_names();
     for (name, value) in effective(config, &Dynamic::default()).parameters {
-        if settings.parameter(&name).is_none() {
+        if names.insert(name.to_ascii_lowercase()) {
             settings.parameters.insert(name, value);
         }
     }
@@ -69,10 +71,7 @@ fn maps(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Val
 fn parameters(local: &Map<String, Value>, all: &Map<String, Value>) -> Map<String, Value> {
     let local = local.iter().filter(|(name, _)| !is_owned(name));
     let mut merged = all.clone();
-    for (name, value) in local {
-        merged.retain(|other, _| !other.eq_ignore_ascii_case(name));
-        merged.insert(name.clone(), value.clone());
-    }
+    override_parameters(&mut merged, local);
     merged
 }
 

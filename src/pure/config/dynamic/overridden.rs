@@ -1,19 +1,27 @@
 //! Finds parameters of the dynamic configuration that another setting overrides on a node.
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use crate::config::value::scalar::text_of_setting;
 use crate::config::{Dynamic, Postgresql};
 use crate::postgres::guc::managed::is_owned;
-use crate::postgres::guc::recovery::setting_in;
+use crate::postgres::guc::recovery::settings_in;
 
 /// Returns the names of the overridden parameters, each with the source of the effective value.
 /// `auto_conf` is the content of postgresql.auto.conf, which PostgreSQL reads last.
 pub fn overridden(own: &Postgresql, dynamic: &Dynamic, auto_conf: &str) -> Vec<String> {
+    let altered = settings_in(auto_conf);
+    let mut local = BTreeMap::new();
+    for (name, value) in &own.settings.parameters {
+        local.entry(name.to_ascii_lowercase()).or_insert(value);
+    }
     let source = |name: &str, value: &Value| {
         let wanted = text_of_setting(name, value)?;
-        let own = || text_of_setting(name, own.settings.parameter(name)?);
-        match (setting_in(auto_conf, name), own()) {
-            (Some(other), _) => (other != wanted).then_some("ALTER SYSTEM"),
+        let key = name.to_ascii_lowercase();
+        let own = || text_of_setting(name, local.get(&key)?);
+        match (altered.get(&key), own()) {
+            (Some(other), _) => (*other != wanted).then_some("ALTER SYSTEM"),
             (None, Some(other)) => (other != wanted).then_some("the node's configuration file"),
             (None, None) => None,
         }

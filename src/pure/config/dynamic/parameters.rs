@@ -15,6 +15,8 @@ pub(super) fn check(postgresql: &Section, findings: &Findings) {
             continue;
         }
         let section = postgresql.child(key);
+        let mut set = section.entries().iter().filter(|(_, node)| !node.is_null());
+        let has_size = set.any(|(name, _)| name.eq_ignore_ascii_case("wal_keep_size"));
         for (name, node) in section.entries().iter().filter(|(_, node)| !node.is_null()) {
             let value = node.value();
             let text =
@@ -23,6 +25,11 @@ pub(super) fn check(postgresql: &Section, findings: &Findings) {
                 findings.add(&section, name, "must be a single value", "it is ignored");
             } else if !is_recovery && is_forbidden(name) {
                 section.warn(name, "has no effect, because postgresql.data_dir names the data");
+            } else if key == "parameters"
+                && has_size
+                && name.eq_ignore_ascii_case("wal_keep_segments")
+            {
+                section.warn(name, "has no effect, because wal_keep_size is set");
             } else if key == "parameters" {
                 check_managed(&section, name, node, findings);
             }
@@ -31,13 +38,6 @@ pub(super) fn check(postgresql: &Section, findings: &Findings) {
 }
 
 fn check_managed(section: &Section, name: &str, node: &Node, findings: &Findings) {
-    let has_size = || {
-        let mut set = section.entries().iter().filter(|(_, node)| !node.is_null());
-        set.any(|(other, _)| other.eq_ignore_ascii_case("wal_keep_size"))
-    };
-    if name.eq_ignore_ascii_case("wal_keep_segments") && has_size() {
-        return section.warn(name, "has no effect, because wal_keep_size is set");
-    }
     match defect(name, &node.value()) {
         Some((Defect::Malformed, problem)) => section.fault(name, problem),
         Some((Defect::OutOfRange, problem)) => {

@@ -224,3 +224,17 @@ fn misspelled_nested_key_causes_warning() {
     assert!(callbacks("on_rolechange").contains("did you mean `on_role_change`?"));
     assert_eq!(callbacks("on_role_change"), "");
 }
+
+/// Every version must derive the same replicated state from these settings.
+#[test]
+fn selected_keys_yield_same_settings_as_whole_configuration() {
+    let config = json!({"ttl": 3, "loop_wait": 9, "pause": "on", "max_timelines_history": 20_000,
+        "master_start_timeout": 7, "slots": {"a": null}, "standby_cluster": {"host": "b"},
+        "permanent_slots": {}, "postgresql": {"parameters": {"a": 1}}, "unknown": 1});
+    let whole = Dynamic { warnings: Vec::new(), ..Dynamic::from_value(Some(&config)) };
+    assert_eq!(Dynamic::without_warnings(Some(&config)), whole);
+    assert_eq!(Dynamic::standby_cluster_in(Some(&config)), whole.standby_cluster);
+    let of = |key| Dynamic::of_keys(Some(&config), &[key], None);
+    assert_eq!((of("ttl").ttl_ms, of("pause").pause, of("ttl").pause), (3000, true, false));
+    assert_eq!(of("max_timelines_history").max_timelines_history, HISTORY_MAX);
+}

@@ -2,7 +2,7 @@
 //!
 //! The parser is the only source of these findings. A change over REST is refused for them, and for
 //! a stored configuration they are warnings.
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 
 use serde_json::Value;
 
@@ -15,7 +15,7 @@ use crate::config::value::scalar::python_truth;
 pub(super) const DEFAULT_IS_USED: &str = "its default is used instead";
 
 /// A value that is ignored or replaced.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Unusable {
     /// The key, and what is wrong with its value.
     pub fault: Fault,
@@ -31,9 +31,7 @@ pub(crate) struct Findings(RefCell<Vec<Unusable>>);
 impl Findings {
     /// Records an unusable value that is not malformed, and warns about it in `section`.
     pub fn add(&self, section: &Section, key: &str, problem: &str, consequence: &str) {
-        let Some((_, node)) = section.entries().iter().find(|(name, _)| name == key) else {
-            return;
-        };
+        let Some(node) = section.entry(key) else { return };
         section.warn(key, format!("{problem}; {consequence}"));
         let fault = Fault::new(&node.place, &join(&section.path, key), problem);
         self.0.borrow_mut().push(Unusable { fault, is_malformed: false });
@@ -41,9 +39,10 @@ impl Findings {
 
     /// Returns all findings. `errors` are the parser's errors for `top`, which is at `path`.
     pub(super) fn finish(self, top: &Node, path: &str, errors: &[Fault]) -> Vec<Unusable> {
+        let top = LazyCell::new(|| top.value());
         let errors = errors.iter().map(|fault| {
             let key = fault.key.strip_prefix(path).unwrap_or_default().trim_start_matches('.');
-            let is_malformed = value_at(&top.value(), key).is_none_or(|value| !means_unset(value));
+            let is_malformed = value_at(&top, key).is_none_or(|value| !means_unset(value));
             Unusable { fault: fault.clone(), is_malformed }
         });
         errors.chain(self.0.into_inner()).collect()
@@ -55,12 +54,13 @@ fn means_unset(value: &Value) -> bool {
     !python_truth(value) || value.as_i64().is_some_and(i64::is_negative)
 }
 
-/// Returns the value at a dotted path, whose parts may contain dots themselves. For an item of a
-/// list, returns the list.
+/// Returns the value at a dotted path. One of its last two parts may contain dots itself, like the
+/// name of a parameter or slot. For an item of a list, returns the list.
 pub(crate) fn value_at<'a>(tree: &'a Value, key: &str) -> Option<&'a Value> {
-    tree.as_object()?.iter().find_map(|(name, value)| match key.strip_prefix(name.as_str())? {
-        rest if rest.is_empty() || rest.starts_with('[') => Some(value),
-        rest => value_at(value, rest.strip_prefix('.')?),
+    let ends = [key.find(['.', '[']), Some(key.len()), key.rfind('['), key.rfind('.')];
+    ends.into_iter().flatten().find_map(|end| {
+        let value = tree.get(&key[..end])?;
+        key[end..].strip_prefix('.').map_or(Some(value), |rest| value_at(value, rest))
     })
 }
 

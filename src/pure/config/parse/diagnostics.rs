@@ -24,7 +24,7 @@ impl Place {
 }
 
 /// A validation error or warning.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fault {
     /// The file's path, or `environment variable NAME`.
     pub source: String,

@@ -1,11 +1,12 @@
 //! Loads a configuration from text and the environment, or returns all of its validation errors.
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::diagnostics::{Fault, Place, Report};
+use super::entries::Entries;
 use super::reader::Section;
 use super::tree::{Kind, Node};
 use super::yaml;
@@ -55,10 +56,12 @@ pub fn read_parts(
         read(path, &Section::top(&tree, &report), env)
     });
     let (faults, warnings) = report.finish();
+    let invalid = BTreeSet::from_iter(faults.iter().map(|fault| fault.key.clone()));
     // A duplicate section hides keys, so it is reported before the errors that it has caused.
     let (causes, warnings): (Vec<Fault>, Vec<Fault>) = warnings.into_iter().partition(|warning| {
         let section = format!("{}.", warning.key);
-        warning.message == yaml::DUPLICATE && faults.iter().any(|it| it.key.starts_with(&section))
+        let next = invalid.range(section.clone()..).next();
+        warning.message == yaml::DUPLICATE && next.is_some_and(|key| key.starts_with(&section))
     });
     let faults = [causes, faults].concat();
     let config = config.filter(|_| faults.is_empty()).map(|mut config| {
@@ -135,28 +138,6 @@ fn affects_client(tree: &Node, key: &str) -> bool {
     is_read && (key.is_empty() || key.split('.').try_fold(tree, Node::get).is_some())
 }
 
-/// Returns the location of the dotted path `key` in these texts, or of its section if it is absent.
-pub fn find_place(parts: &[(String, String)], key: &str) -> Option<Place> {
-    let mut best: Option<(usize, Place)> = None;
-    for (name, text) in parts {
-        let Ok(tree) = yaml::parse(&Arc::from(name.as_str()), text, &Report::default()) else {
-            continue;
-        };
-        let mut node = &tree;
-        let parts: Vec<&str> = key.split('.').collect();
-        for depth in 0..parts.len() {
-            // The name of an extension's parameter contains dots.
-            let whole = node.get(&parts[depth..].join("."));
-            let Some(next) = whole.or_else(|| node.get(parts[depth])) else { break };
-            node = next;
-            if best.as_ref().is_none_or(|(deepest, _)| depth >= *deepest) {
-                best = Some((depth, node.place.clone()));
-            }
-        }
-    }
-    best.map(|(_, place)| place)
-}
-
 /// Returns the password files that these texts refer to, with the paths as written.
 pub fn named_password_files(parts: &[(String, String)]) -> Vec<String> {
     let tree = merged(Path::new(""), parts, &Report::default());
@@ -194,7 +175,7 @@ fn merged(path: &Path, parts: &[(String, String)], report: &Report) -> Option<No
         }
     }
     let place = Place::new(&Arc::from(path.display().to_string()), None);
-    Some(tree.unwrap_or(Node { place, kind: Kind::Map(Vec::new()) }))
+    Some(tree.unwrap_or(Node { place, kind: Kind::Map(Entries::default()) }))
 }
 
 fn read(path: &Path, top: &Section, env: &BTreeMap<String, String>) -> Config {

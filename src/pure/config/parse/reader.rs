@@ -61,7 +61,13 @@ impl<'a> Section<'a> {
 
     /// Returns true if `key` is present, even without a value.
     pub fn mentions(&self, key: &str) -> bool {
-        self.entries().iter().any(|(k, _)| k == key)
+        self.entry(key).is_some()
+    }
+
+    /// Returns the entry `key`, even if it is null.
+    pub fn entry(&self, key: &str) -> Option<&'a Node> {
+        let Kind::Map(entries) = &self.node?.kind else { return None };
+        entries.find(key)
     }
 
     /// Returns all entries in file order.
@@ -98,7 +104,7 @@ impl<'a> Section<'a> {
     }
 
     fn finding(&self, key: &str, message: String) -> Fault {
-        let named = self.entries().iter().find(|(k, _)| k == key).map(|(_, n)| &n.place);
+        let named = self.entry(key).map(|node| &node.place);
         let path = if key.is_empty() { self.path.clone() } else { join(&self.path, key) };
         Fault::new(named.unwrap_or(&self.place), &path, message)
     }

@@ -2,11 +2,13 @@
 //!
 //! Files are parsed by `yaml`. The dynamic configuration, which is JSON, is converted to the same
 //! tree.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
 use super::diagnostics::Place;
+use super::entries::Entries;
 
 /// A value and its source location.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,8 +24,7 @@ pub enum Kind {
     /// Null, boolean, number or string.
     Scalar(Value),
     List(Vec<Node>),
-    /// Entries in file order, with unique keys.
-    Map(Vec<(String, Node)>),
+    Map(Entries<Node>),
 }
 
 impl Node {
@@ -70,20 +71,19 @@ impl Node {
     /// Returns the entry `key` of a map, or `None` if the entry is null or this node is not a map.
     pub fn get(&self, key: &str) -> Option<&Node> {
         let Kind::Map(entries) = &self.kind else { return None };
-        entries.iter().find(|(k, _)| k == key).map(|(_, node)| node).filter(|n| !n.is_null())
+        entries.find(key).filter(|n| !n.is_null())
     }
 
     /// Like [`Node::get`], but returns a mutable reference.
     pub fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
         let Kind::Map(entries) = &mut self.kind else { return None };
-        entries.iter_mut().find(|(k, _)| k == key).map(|(_, node)| node).filter(|n| !n.is_null())
+        entries.find_mut(key).filter(|n| !n.is_null())
     }
 
     /// Removes the entry `key` of a map, and returns it unless it is null.
     pub(crate) fn take(&mut self, key: &str) -> Option<Node> {
         let Kind::Map(entries) = &mut self.kind else { return None };
-        let at = entries.iter().position(|(k, _)| k == key)?;
-        Some(entries.remove(at).1).filter(|node| !node.is_null())
+        entries.remove(key).filter(|node| !node.is_null())
     }
 
     /// Stores `node` at a path of keys, creating intermediate maps as needed.
@@ -93,15 +93,18 @@ impl Node {
             return;
         };
         if !matches!(self.kind, Kind::Map(_)) {
-            self.kind = Kind::Map(Vec::new());
+            self.kind = Kind::Map(Entries::default());
         }
         let Kind::Map(entries) = &mut self.kind else { return };
-        let index = entries.iter().position(|(k, _)| k == first).unwrap_or_else(|| {
-            let empty = Node { place: node.place.clone(), kind: Kind::Map(Vec::new()) };
-            entries.push((first.to_string(), empty));
-            entries.len() - 1
-        });
-        entries[index].1.set(rest, node);
+        match entries.find_mut(first) {
+            Some(child) => child.set(rest, node),
+            None => {
+                let kind = Kind::Map(Entries::default());
+                let mut child = Node { place: node.place.clone(), kind };
+                child.set(rest, node);
+                entries.insert(first.to_string(), child);
+            }
+        }
     }
 
     /// Merges `other` into this tree. Maps are merged recursively, and any other value is replaced.
@@ -109,12 +112,17 @@ impl Node {
     pub fn merge(&mut self, other: Node) {
         match (&mut self.kind, other.kind) {
             (Kind::Map(mine), Kind::Map(theirs)) => {
+                let mut removed = BTreeSet::new();
                 for (key, node) in theirs {
-                    match mine.iter().position(|(k, _)| *k == key) {
-                        Some(at) if node.is_null() => drop(mine.remove(at)),
-                        Some(at) => mine[at].1.merge(node),
-                        None => mine.push((key, node)),
+                    match mine.find_mut(&key) {
+                        Some(_) if node.is_null() => _ = removed.insert(key),
+                        Some(old) => old.merge(node),
+                        None => mine.insert(key, node),
                     }
+                }
+                if !removed.is_empty() {
+                    let all = std::mem::take(mine).into_iter();
+                    *mine = all.filter(|(key, _)| !removed.contains(key)).collect();
                 }
             }
             (kind, other_kind) => {

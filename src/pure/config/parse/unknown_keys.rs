@@ -14,16 +14,21 @@ use crate::postgres::guc::managed::is_from_local;
 pub(super) const STORES: [&str; 7] =
     ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "mpp"];
 
+/// The number of keys of a section that are compared with the known keys. A longer section is not
+/// the result of typing, and the comparison is slow.
+const ADVISED_KEYS_MAX: usize = 200;
+const WITHOUT_ADVICE: &str = "has no effect here";
+
 /// Warns about every key under `postgresql` in the dynamic configuration that no node reads. Uses
 /// the same table as the check of the local file.
 pub fn check_dynamic(postgresql: &Section) {
     let path = "postgresql";
-    for (key, node) in postgresql.entries() {
+    for (at, (key, node)) in postgresql.entries().iter().enumerate() {
         let warning = match () {
             () if is_dynamic(key) || node.is_null() => continue,
             () if is_unused(path, key) => ignored_keys::warning(path, key),
             () if is_read(path, key) || node.get("command").is_some() => LOCAL_ONLY_WARNING.into(),
-            () => unknown_dynamic(path, key, known_in(path)),
+            () => unknown_dynamic(path, (at, key), known_in(path)),
         };
         postgresql.warn(key, warning);
     }
@@ -35,8 +40,8 @@ pub fn check_dynamic(postgresql: &Section) {
     let callbacks = postgresql.get("callbacks").map(|node| &node.kind);
     let path = "postgresql.callbacks";
     if let Some(Kind::Map(entries)) = callbacks {
-        for (key, _) in entries.iter().filter(|(key, _)| !is_read(path, key)) {
-            let warning = unknown_dynamic(path, key, known_in(path));
+        for (at, (key, _)) in entries.iter().filter(|(key, _)| !is_read(path, key)).enumerate() {
+            let warning = unknown_dynamic(path, (at, key), known_in(path));
             postgresql.warn("callbacks", format!("`{key}` {warning}"));
         }
     }
@@ -55,7 +60,7 @@ fn walk(node: &Node, path: &str, report: &Report) {
     if keys::names_in(path).next().is_none() {
         return;
     }
-    for (key, child) in entries {
+    for (at, (key, child)) in entries.iter().enumerate() {
         let here = join(path, key);
         match () {
             () if is_read(path, key) => walk(child, &here, report),
@@ -74,6 +79,9 @@ fn walk(node: &Node, path: &str, report: &Report) {
                 }
             }
             () if is_custom_method(path, child) => {}
+            () if at >= ADVISED_KEYS_MAX => {
+                report.warn(Fault::new(&child.place, &here, WITHOUT_ADVICE))
+            }
             () => report.warn(Fault::new(&child.place, &here, unknown(path, key))),
         }
     }
@@ -119,8 +127,15 @@ fn unknown(path: &str, key: &str) -> String {
 }
 
 /// Returns the warning for a key of the section `path` of the dynamic configuration that is not in
-/// `known`.
-pub fn unknown_dynamic<'a>(path: &str, key: &str, known: impl Iterator<Item = &'a str>) -> String {
+/// `known`. `at` is the number of keys before it.
+pub fn unknown_dynamic<'a>(
+    path: &str,
+    (at, key): (usize, &str),
+    known: impl Iterator<Item = &'a str>,
+) -> String {
+    if at >= ADVISED_KEYS_MAX {
+        return WITHOUT_ADVICE.into();
+    }
     message(path, key, known, misplaced_keys::in_dynamic(path, key))
 }
 
@@ -178,6 +193,14 @@ mod tests {
              is a PostgreSQL parameter",
         ];
         assert_eq!(found, expected);
+    }
+
+    #[test]
+    fn every_key_of_long_section_is_reported() {
+        let text: String = (0..1000).map(|n| format!("scope{n}: 1\n")).collect();
+        let found = warnings(&text);
+        assert!(found[0].ends_with("did you mean `scope`?"), "{}", found[0]);
+        assert_eq!((found.len(), &*found[999]), (1000, "f:1000: scope999: has no effect here"));
     }
 
     #[test]

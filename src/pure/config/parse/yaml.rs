@@ -13,6 +13,7 @@ use serde_json::Value;
 use serde_saphyr::{Location, Spanned};
 
 use super::diagnostics::{Fault, Place, Report};
+use super::entries::Entries;
 use super::tree::{Kind, Node, join};
 use super::{characters, yaml_errors};
 use crate::problem::Problem;
@@ -184,9 +185,8 @@ impl TreeBuilder<'_> {
     }
 
     /// Returns a map's entries, each located at its key's line. The last duplicate key wins.
-    fn entries(&self, pairs: Vec<RawPair>, path: &str) -> Vec<(String, Node)> {
-        let mut entries: Vec<(String, Node)> = Vec::new();
-        let mut positions: BTreeMap<String, usize> = BTreeMap::new();
+    fn entries(&self, pairs: Vec<RawPair>, path: &str) -> Entries<Node> {
+        let mut entries = Entries::default();
         for (key, value) in pairs {
             let place = Place::new(self.source, line_of(&key.defined));
             let written = self.spelling(&key.defined).unwrap_or(&key.value);
@@ -198,16 +198,10 @@ impl TreeBuilder<'_> {
             self.check(&key.defined, &node, &here);
             self.check_truncated_password(&key.defined, &node, &here);
             self.check_number(written, &node, &here);
-            match positions.get(&key.value) {
-                Some(at) => {
-                    (self.report_duplicate)(self.report, Fault::new(&node.place, &here, DUPLICATE));
-                    entries[*at].1 = node;
-                }
-                None => {
-                    positions.insert(key.value.clone(), entries.len());
-                    entries.push((key.value, node));
-                }
+            if entries.find(&key.value).is_some() {
+                (self.report_duplicate)(self.report, Fault::new(&node.place, &here, DUPLICATE));
             }
+            entries.insert(key.value, node);
         }
         entries
     }
@@ -265,8 +259,7 @@ impl TreeBuilder<'_> {
 
     /// Returns the source text after a key and its colon.
     fn text_after(&self, key: &Location) -> Option<&str> {
-        let start = usize::try_from(key.span().byte_offset()?).ok()?;
-        let (_, value) = self.text.get(start..)?.split_once(':')?;
+        let value = self.text.get(bytes_of(key)?.end..)?.trim_start().strip_prefix(':')?;
         Some(value.trim_start_matches([' ', '\t']))
     }
 

@@ -1,4 +1,6 @@
 //! Handles role-specific PostgreSQL settings, such as `parameters_primary` and `pg_hba_replica`.
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -52,6 +54,19 @@ pub(crate) fn read(section: &Section, suffix: &str) -> RoleSettings {
     RoleSettings { parameters, pg_hba: lines("pg_hba"), pg_ident: lines("pg_ident") }
 }
 
+/// Appends the `new` parameters. Each replaces every earlier spelling of its name.
+pub(crate) fn override_parameters<'a>(
+    parameters: &mut Map<String, Value>,
+    new: impl Iterator<Item = (&'a String, &'a Value)> + Clone,
+) {
+    let last = BTreeMap::from_iter(new.clone().map(|(name, _)| (name.to_ascii_lowercase(), name)));
+    if !last.is_empty() {
+        parameters.retain(|name, _| !last.contains_key(&name.to_ascii_lowercase()));
+    }
+    let new = new.filter(|(name, _)| last[&name.to_ascii_lowercase()] == *name);
+    parameters.extend(new.map(|(name, value)| (name.clone(), value.clone())));
+}
+
 impl RoleSettings {
     /// Returns this node's settings merged over the cluster-wide ones. Each key is replaced whole.
     pub(crate) fn merged_over(&self, all: &RoleSettings) -> RoleSettings {
@@ -71,6 +86,11 @@ impl PostgresSettings {
         all.find(|(name, _)| name.eq_ignore_ascii_case(wanted)).map(|(_, value)| value)
     }
 
+    /// Returns the names of the parameters in lower case.
+    pub fn parameter_names(&self) -> BTreeSet<String> {
+        self.parameters.keys().map(|name| name.to_ascii_lowercase()).collect()
+    }
+
     /// Returns the settings that apply only to `role`, and the suffix of their keys.
     pub(crate) fn of_role(&self, role: Role) -> (&RoleSettings, &'static str) {
         match role {
@@ -83,10 +103,7 @@ impl PostgresSettings {
     /// Returns the effective settings for PostgreSQL in this role.
     pub fn in_role(mut self, role: Role) -> PostgresSettings {
         let own = self.of_role(role).0.clone();
-        for (name, value) in &own.parameters {
-            self.parameters.retain(|other, _| !other.eq_ignore_ascii_case(name));
-            self.parameters.insert(name.clone(), value.clone());
-        }
+        override_parameters(&mut self.parameters, own.parameters.iter());
         self.pg_hba = own.pg_hba.or(self.pg_hba);
         self.pg_ident = own.pg_ident.or(self.pg_ident);
         self

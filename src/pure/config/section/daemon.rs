@@ -1,5 +1,6 @@
 //! Parses the sections that configure Surus itself: the REST API, Raft and the watchdog.
 use core::net::Ipv6Addr;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::raft_access;
@@ -182,17 +183,10 @@ fn token(section: &Section) -> Option<JoinToken> {
 
 /// Returns the addresses of the other members, without this node's address and without duplicates.
 fn partners(section: &Section, self_addr: &HostPort) -> Vec<HostPort> {
-    let mut partners: Vec<HostPort> = Vec::new();
-    for text in section.texts("partner_addrs").unwrap_or_default() {
-        match section.parsed_address("partner_addrs", &text, RAFT_PORT) {
-            Some(address) if address.is_same(self_addr) => {}
-            Some(address) if !partners.iter().any(|known| known.is_same(&address)) => {
-                partners.push(address);
-            }
-            _ => {}
-        }
-    }
-    partners
+    let mut seen = BTreeSet::from([self_addr.identity()]);
+    let texts = section.texts("partner_addrs").unwrap_or_default().into_iter();
+    let addresses = texts.filter_map(|it| section.parsed_address("partner_addrs", &it, RAFT_PORT));
+    addresses.filter(|address| seen.insert(address.identity())).collect()
 }
 
 pub(crate) fn watchdog(section: &Section) -> Watchdog {

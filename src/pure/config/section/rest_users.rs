@@ -65,10 +65,11 @@ pub(crate) fn users(section: &Section, tls: Option<&ServerTls>) -> Vec<RestUser>
     let mut names: BTreeSet<String> =
         section.child("authentication").text("username").into_iter().collect();
     let (mut users, mut has_admin) = (Vec::new(), !names.is_empty());
+    let mut certificates = BTreeSet::new();
     for entry in section.items("users") {
         let user = user(&entry);
         has_admin |= user.role == RestRole::Admin;
-        check_certificate(&entry, &user, &users, tls);
+        check_certificate(&entry, &user, &mut certificates, tls);
         if !names.insert(user.login.username.clone()) {
             entry.fault("name", format!("`{}` is listed twice", user.login.username));
         }
@@ -113,17 +114,15 @@ fn user(entry: &Section) -> RestUser {
 fn check_certificate(
     entry: &Section,
     user: &RestUser,
-    others: &[RestUser],
+    seen: &mut BTreeSet<String>,
     tls: Option<&ServerTls>,
 ) {
-    if user.cert_sha256.is_none() {
-        return;
-    }
+    let Some(certificate) = &user.cert_sha256 else { return };
     if tls.is_none_or(|tls| tls.verify_client == VerifyClient::None) {
         let why = "needs restapi.verify_client; otherwise clients are not asked for a certificate";
         entry.fault("cert_sha256", why);
     }
-    if others.iter().any(|other| other.cert_sha256 == user.cert_sha256) {
+    if !seen.insert(certificate.clone()) {
         entry.fault("cert_sha256", "is already used by another user");
     }
 }

@@ -65,9 +65,12 @@ impl HostPort {
 
     /// Returns true if the addresses are equal, ignoring host name case and IPv6 notation.
     pub fn is_same(&self, other: &HostPort) -> bool {
-        let ip = |at: &HostPort| at.host.parse::<IpAddr>().ok();
-        let is_same_ip = || ip(self).is_some() && ip(self) == ip(other);
-        self.port == other.port && (self.host.eq_ignore_ascii_case(&other.host) || is_same_ip())
+        self.identity() == other.identity()
+    }
+
+    /// Returns a value that is equal for two addresses if [`HostPort::is_same`] is true.
+    pub(crate) fn identity(&self) -> (Result<IpAddr, String>, u16) {
+        (self.host.parse().map_err(|_| self.host.to_ascii_lowercase()), self.port)
     }
 
     fn checked(host: &str, port: Option<&str>) -> Result<HostPort, NotAnAddress> {

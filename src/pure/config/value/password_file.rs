@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use crate::config::parse::diagnostics::{Fault, Report};
+use crate::config::parse::entries::Entries;
 use crate::config::parse::tree::{Kind, Node, join};
 
 /// Sections with passwords.
@@ -82,22 +83,17 @@ fn in_section(node: &mut Node, section: &str, act: &mut dyn FnMut(&str, bool, &m
     }
 }
 
-fn in_map(
-    entries: &mut Vec<(String, Node)>,
-    section: &str,
-    act: &mut dyn FnMut(&str, bool, &mut Node),
-) {
+fn in_map(entries: &mut Entries<Node>, section: &str, act: &mut dyn FnMut(&str, bool, &mut Node)) {
     for key in KEYS {
         let name = format!("{key}_file");
-        let Some(at) = entries.iter().position(|(key, node)| *key == name && !node.is_null())
-        else {
+        if entries.find(&name).is_none_or(Node::is_null) {
             continue;
-        };
-        let has_password = entries.iter().any(|(other, node)| other == key && !node.is_null());
-        act(&join(section, &name), has_password, &mut entries[at].1);
-        let (_, node) = entries.remove(at);
-        entries.retain(|(other, _)| other != key);
-        entries.push((key.to_owned(), node));
+        }
+        let has_password = entries.remove(key).is_some_and(|node| !node.is_null());
+        if let Some(mut node) = entries.remove(&name) {
+            act(&join(section, &name), has_password, &mut node);
+            entries.insert(key.to_owned(), node);
+        }
     }
 }
 

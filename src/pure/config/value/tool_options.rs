@@ -76,7 +76,7 @@ fn options(
             }
         }
         Kind::Map(entries) => {
-            for (name, value) in entries {
+            for (name, value) in entries.iter() {
                 match of_pair(name, value) {
                     Ok(option) => options.extend(option),
                     Err(message) => skip(message),
@@ -100,7 +100,7 @@ fn of_item(item: &Node) -> Result<Option<CommandOption>, Problem> {
     match &item.kind {
         Kind::Scalar(Value::String(text)) => Ok(Some(of_token(text))),
         Kind::Scalar(Value::Null) => Ok(None),
-        Kind::Map(entries) => match entries.as_slice() {
+        Kind::Map(entries) => match &**entries {
             [(name, value)] if value.is_null() => {
                 Err(problem!("the option `{name}` has no value; write only its name"))
             }

@@ -1,5 +1,6 @@
 //! Compares the pg_hba rules that each site has for its clients as a primary.
 use core::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Difference, Subject};
 use crate::config::Dynamic;
@@ -11,7 +12,7 @@ use crate::postgres::state::Role;
 const OWN_NETWORK: &str = "(a site's own network)";
 
 /// A row of `pg_hba_file_rules`. Lists are joined with commas, and an absent value is empty.
-#[derive(Clone, Default, PartialEq)]
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rule {
     pub kind: String,
     pub databases: String,
@@ -132,11 +133,11 @@ pub(super) fn compare(
     let [primary, standby] = sites.each_ref().map(|rules| for_clients(rules, hosts, roles));
     let mut texts = Vec::new();
     for (site, own, other) in [("primary", &primary, &standby), ("standby", &standby, &primary)] {
-        for (rule, written) in
-            own.iter().filter(|it| other.iter().all(|(theirs, _)| *theirs != it.0))
-        {
+        let theirs = BTreeSet::from_iter(other.iter().map(|(rule, _)| rule));
+        let their_texts = BTreeSet::from_iter(theirs.iter().map(|rule| rule.text()));
+        for (rule, written) in own.iter().filter(|(rule, _)| !theirs.contains(rule)) {
             let text = written.text();
-            texts.push(match other.iter().any(|(theirs, _)| theirs.text() == rule.text()) {
+            texts.push(match their_texts.contains(&rule.text()) {
                 true => format!("the rule `{text}` has different options on the sites"),
                 false => format!("only the {site} site has the rule `{text}`"),
             });
@@ -154,13 +155,20 @@ pub(super) fn compare(
 /// Returns true if two rules that authenticate differently have changed places. The first matching
 /// rule applies. Both lists must have the same rules.
 fn has_other_precedence(primary: &[(Rule, &Rule)], standby: &[(Rule, &Rule)]) -> bool {
-    let place = |rule: &Rule| standby.iter().position(|(other, _)| other == rule);
-    let placed = Vec::from_iter(primary.iter().map(|(rule, _)| (rule, place(rule))));
-    placed.iter().enumerate().any(|(at, (first, first_place))| {
-        placed[at..].iter().any(|(later, later_place)| {
-            let may_overlap = (first.kind == "local") == (later.kind == "local");
-            let differs = (&first.method, &first.options) != (&later.method, &later.options);
-            later_place < first_place && may_overlap && differs
-        })
+    let mut places = BTreeMap::new();
+    for (place, (rule, _)) in standby.iter().enumerate() {
+        places.entry(rule).or_insert(place);
+    }
+    // For local and for other rules: the last place so far, and the last one of another method.
+    let mut last = [[None::<(usize, (&str, &str))>; 2]; 2];
+    primary.iter().any(|(rule, _)| {
+        let Some(&place) = places.get(rule) else { return false };
+        let own = (place, (rule.method.as_str(), rule.options.as_str()));
+        let [first, second] = &mut last[usize::from(rule.kind == "local")];
+        let other = [*first, *second].into_iter().flatten().find(|it| it.1 != own.1);
+        if first.is_none_or(|it| it.0 < place) {
+            (*first, *second) = (Some(own), other);
+        }
+        other.is_some_and(|it| it.0 > place)
     })
 }

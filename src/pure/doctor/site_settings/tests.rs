@@ -123,6 +123,9 @@ fn only_rules_for_clients_are_compared() {
     assert_eq!(texts(&[wide], &[]), [format!("only the primary site has the rule `{wide}`")]);
     assert_eq!(texts(&[wide], &["host app app 10.0.1.0/24 md5"]).len(), 2);
     assert!(texts(&[reject, wide], &[wide, reject])[0].contains("different order"));
+    let (same, local) = ("host b b 0.0.0.0/0 md5", "local b b reject");
+    assert_eq!(texts(&[reject, wide, same, local], &[local, reject, same, wide]), [""; 0]);
+    assert_eq!(texts(&[wide, reject, same], &[wide, same, reject]).len(), 1);
 }
 
 #[test]

@@ -20,7 +20,7 @@ const WRITTEN_OF_STANDBY_CLUSTER: [&str; 3] =
 pub const ROLES: [Role; 3] = [Role::Primary, Role::Replica, Role::StandbyLeader];
 
 /// The kind of configuration that an entry belongs to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Kind {
     Parameter,
     Recovery,
@@ -30,7 +30,7 @@ pub enum Kind {
 }
 
 /// One setting of postgresql.conf, or one rule of pg_hba.conf or pg_ident.conf.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     pub kind: Kind,
     /// The configuration key that contains the entry, such as `postgresql.parameters_replica`.

@@ -1,4 +1,6 @@
 //! Chooses the value that stays in effect when PostgreSQL rejects a configured one.
+use std::collections::BTreeSet;
+
 use super::entries::{Entry, Kind};
 use super::inherited::parse_line;
 use super::settings::Parameters;
@@ -13,17 +15,23 @@ pub fn generated_settings(conf: &str) -> Parameters {
     lines.skip_while(|(name, _)| name != "include").skip(1).collect()
 }
 
-/// Returns the entry to write in place of `rejected`, one of the `configured` entries. `previous`
-/// has the values in effect, by their names in lower case. If the name was not in effect, it may be
-/// a misspelling of a parameter that has just disappeared from the configuration.
-pub fn fallback(rejected: &Entry, configured: &[Entry], previous: &Parameters) -> Option<Entry> {
+/// Returns the `previous` settings that none of the `configured` entries names any more.
+pub fn removed(configured: &[Entry], previous: &Parameters) -> Parameters {
+    let names = BTreeSet::from_iter(configured.iter().map(|entry| entry.name.to_ascii_lowercase()));
+    let mut removed = previous.clone();
+    removed.retain(|name, _| !names.contains(&name.to_ascii_lowercase()));
+    removed
+}
+
+/// Returns the entry to write in place of `rejected`. `previous` has the values in effect, by their
+/// names in lower case. If the name was not in effect, it may be a misspelling of a parameter that
+/// has just been [`removed`].
+pub fn fallback(rejected: &Entry, removed: &Parameters, previous: &Parameters) -> Option<Entry> {
     let name = rejected.name.to_lowercase();
     if let Some(text) = previous.get(&name) {
         return (*text != rejected.text).then(|| Entry { text: text.clone(), ..rejected.clone() });
     }
-    let is_configured =
-        |name: &str| configured.iter().any(|entry| entry.name.eq_ignore_ascii_case(name));
-    let removed = previous.iter().filter(|(other, _)| !is_configured(other));
+    let removed = removed.iter().filter(|(it, _)| it.len().abs_diff(name.len()) <= MISSPELLING_MAX);
     let scored = removed.map(|(other, text)| (strsim::osa_distance(&name, other), other, text));
     let (edits, name, text) = scored.min()?;
     (rejected.kind == Kind::Parameter && edits <= MISSPELLING_MAX).then(|| Entry {
@@ -44,7 +52,8 @@ mod tests {
             of_settings(Kind::Parameter, "", &[(String::from(*name), String::from(*text))].into())
         };
         let entries: Vec<Entry> = configured.iter().flat_map(entry).collect();
-        let entry = fallback(&entries[0], &entries, &generated_settings(conf))?;
+        let previous = generated_settings(conf);
+        let entry = fallback(&entries[0], &removed(&entries, &previous), &previous)?;
         Some(format!("{}={}", entry.name, entry.text))
     }
 

@@ -260,15 +260,27 @@ pub fn describe_target(method: &CustomMethod, auto_conf: &str) -> String {
 /// comments are removed, and case is preserved. This is the only parser for such lines. It returns
 /// a restore_command without the guard that Surus has added.
 pub fn setting_in(text: &str, name: &str) -> Option<String> {
-    let of_line = |line: &str| {
-        let (key, rest) = split_name(line);
-        let value = rest.trim_start_matches([' ', '\t', '=']);
-        let plain = || value.split([' ', '\t', '\r', '#']).next().unwrap_or_default().to_string();
-        let read = value.strip_prefix('\'').map_or_else(plain, unquoted);
-        key.eq_ignore_ascii_case(name).then_some(read)
-    };
-    let value = text.lines().rev().find_map(of_line)?;
-    Some(if name == "restore_command" { unguarded(&value) } else { value })
+    let mut lines = text.lines().rev().map(split_name);
+    lines.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, rest)| value_of(name, rest))
+}
+
+/// Returns the result of [`setting_in`] for every setting, by its name in lower case.
+pub(crate) fn settings_in(text: &str) -> Parameters {
+    let mut settings = Parameters::new();
+    for (name, rest) in text.lines().map(split_name) {
+        let name = name.to_ascii_lowercase();
+        let value = value_of(&name, rest);
+        settings.insert(name, value);
+    }
+    settings
+}
+
+/// Parses the `rest` of a line that sets `name`.
+fn value_of(name: &str, rest: &str) -> String {
+    let value = rest.trim_start_matches([' ', '\t', '=']);
+    let plain = || value.split([' ', '\t', '\r', '#']).next().unwrap_or_default().to_string();
+    let value = value.strip_prefix('\'').map_or_else(plain, unquoted);
+    if name == "restore_command" { unguarded(&value) } else { value }
 }
 
 /// Splits a line into the setting name and the rest. The name is empty for a comment line.

@@ -266,7 +266,8 @@ pub fn conf_text(include: &str, parameters: &Parameters, recovery: &Parameters) 
          # configuration (edit-config) or in postgresql.parameters instead.\n",
     );
     text.push_str(&format!("include {}\n\n", quoted(include)));
-    let recovery_wins = |name: &str| recovery.keys().any(|r| r.eq_ignore_ascii_case(name));
+    let replaced = BTreeSet::from_iter(recovery.keys().map(|name| name.to_ascii_lowercase()));
+    let recovery_wins = |name: &str| replaced.contains(&name.to_ascii_lowercase());
     for (name, value) in parameters.iter().filter(|(name, _)| !recovery_wins(name)) {
         text.push_str(&format!("{name} = {}\n", quoted(value)));
     }

@@ -1,4 +1,6 @@
 //! Interprets the messages that `postgres` prints during a trial.
+use std::collections::BTreeMap;
+
 use surus_pure::postgres::format::log_line::{Message, OTHER, parse};
 
 /// The `log_line_prefix` of a trial start: process type and SQLSTATE, which are never translated.
@@ -16,6 +18,17 @@ pub(super) fn errors(lines: &[String]) -> Vec<String> {
     let is_error =
         |line: &&String| line.starts_with("postmaster|") && !line.starts_with("postmaster|00000|");
     lines.iter().filter(is_error).cloned().collect()
+}
+
+/// Returns the reason for each parameter that `lines` report as unknown. The messages are in
+/// English, and bisection finds a parameter that this function misses.
+pub(super) fn unknown_parameters(lines: &[String]) -> BTreeMap<String, String> {
+    let unknown = |line: &String| {
+        let rest = parse(line)?.text.strip_prefix("unrecognized configuration parameter \"")?;
+        let (name, _) = rest.split_once("\" in file \"")?;
+        Some((name.to_owned(), reason(std::slice::from_ref(line))?))
+    };
+    lines.iter().filter_map(unknown).collect()
 }
 
 /// Returns the first message in `lines` together with its detail and hint, for the operator.

@@ -3,6 +3,7 @@
 //! For a trial start, the directory has a control file but no data and no WAL. The postmaster
 //! performs all of its start-up checks and launches the startup process, which fails immediately.
 //! The trial opens no TCP port, loads no library and runs no command from the configuration.
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::known::is_include;
-use super::output::{PREFIX, errors, reached_startup};
+use super::output::{PREFIX, errors, reached_startup, unknown_parameters};
 use super::{Scope, reason};
 use crate::os::fs::is_absent;
 use crate::os::fs::raw_text;
@@ -81,7 +82,7 @@ pub(super) enum Step {
 /// Exclusive use of the scratch directory, which is removed on drop.
 pub(super) struct Trial<'a> {
     server: &'a Server,
-    scope: Scope,
+    pub scope: Scope,
     dir: PathBuf,
     /// The operator's file, which the real postgresql.conf includes.
     base: PathBuf,
@@ -199,6 +200,17 @@ impl<'a> Trial<'a> {
         usual.into_iter().chain(supplied).collect()
     }
 
+    /// Runs [`Step::Read`]. Returns `None` if PostgreSQL accepts the `settings`, and otherwise the
+    /// reason for each name that it does not know.
+    pub async fn unknown_parameters(
+        &self,
+        settings: &[Entry],
+    ) -> Result<Option<BTreeMap<String, String>>, Problem> {
+        self.write_files(Step::Read, &Vec::from_iter(settings))?;
+        let (code, lines) = self.postgres(&["-C", "data_directory"], &[]).await?;
+        Ok((code != 0).then(|| unknown_parameters(&lines)))
+    }
+
     /// Returns the reason if PostgreSQL rejects the combined entries of both lists.
     pub async fn run(
         &self,
@@ -206,10 +218,7 @@ impl<'a> Trial<'a> {
         accepted: &[Entry],
         suspects: &[Entry],
     ) -> Result<Option<String>, Problem> {
-        let entries: Vec<&Entry> = accepted.iter().chain(suspects).collect();
-        let settings = entries.iter().filter(|entry| !entry.is_rule());
-        let settings: Parameters = settings.map(|it| (it.name.clone(), self.value(it))).collect();
-        self.write_files(step, &entries, &settings)?;
+        let settings = self.write_files(step, &Vec::from_iter(accepted.iter().chain(suspects)))?;
         if step == Step::Read {
             let (code, lines) = self.postgres(&["-C", "data_directory"], &[]).await?;
             return Ok((code != 0).then(|| explain(code, &lines, &lines)));
@@ -256,12 +265,10 @@ impl<'a> Trial<'a> {
         }))
     }
 
-    fn write_files(
-        &self,
-        step: Step,
-        entries: &[&Entry],
-        settings: &Parameters,
-    ) -> Result<(), Problem> {
+    /// Writes the configuration files, and returns the settings in them.
+    fn write_files(&self, step: Step, entries: &[&Entry]) -> Result<Parameters, Problem> {
+        let settings = entries.iter().filter(|entry| !entry.is_rule());
+        let settings: Parameters = settings.map(|it| (it.name.clone(), self.value(it))).collect();
         // initdb adapts these settings to the WAL segment size, but its file may not be included.
         let mut conf = String::from("min_wal_size = 2GB\nmax_wal_size = 2GB\n");
         if step == Step::Start {
@@ -282,7 +289,8 @@ impl<'a> Trial<'a> {
         }
         let auto_conf = if step == Step::Start { self.auto_conf.as_str() } else { "" };
         self.write("postgresql.auto.conf", raw_text::encode(auto_conf))?;
-        self.write("postgresql.conf", raw_text::encode(&(conf + &conf_settings(settings))))
+        self.write("postgresql.conf", raw_text::encode(&(conf + &conf_settings(&settings))))?;
+        Ok(settings)
     }
 
     /// Returns the value of a setting, with a relative path resolved as the real server would.

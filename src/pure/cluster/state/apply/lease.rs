@@ -155,7 +155,7 @@ impl ClusterState {
         if self.lease.is_none() || self.config.is_none() {
             return;
         }
-        let wanted = self.dynamic().ttl_ms;
+        let wanted = self.dynamic_of(&["ttl"]).ttl_ms;
         let Some(lease) = &mut self.lease else { return };
         if wanted < lease.renewal_ttl_ms() {
             lease.lowest_ms = Some(wanted);

@@ -75,4 +75,6 @@ fn path_may_contain_dotted_names() {
     let tree = json!({"a": {"b": 1, "b.c": [2]}});
     assert_eq!(value_at(&tree, "a.b.c[0]"), Some(&json!([2])));
     assert_eq!(value_at(&tree, "a.bc"), None);
+    let slots = json!({"slots": {"a.b.c": {"type": 1}}});
+    assert_eq!(value_at(&slots, "slots.a.b.c.type"), Some(&json!(1)));
 }
