@@ -14,10 +14,11 @@ lint_without_build() {
         packaging/deb/{pre,post}{inst,rm} packaging/deb/cluster-may-start docs/recipes/container/entrypoint.sh \
         packaging/helm/scripts/*.sh src/tools/init/install.sh tests/kubernetes/node.sh
     check "$target/lint/bin/ruff" check --no-cache "${python[@]}" tests/{backup,durability,kubernetes,patroni/migration,soak} \
-        tests/{manual,watchdog} benches/{copy,drops,pooler}
+        tests/{manual,watchdog} benches/{copy,drops,pooler,sizes}
     check "${mypy[@]}" "${python[@]}"
     check "${mypy[@]}" benches/copy
     check "${mypy[@]}" benches/drops
+    check "${mypy[@]}" benches/sizes
     check "${mypy[@]}" tests/durability
     check "${mypy[@]}" tests/manual
     MYPYPATH=tests/package check "${mypy[@]}" tests/backup
