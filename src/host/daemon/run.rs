@@ -20,7 +20,6 @@ use crate::node::standby::observer;
 use crate::node::task::detach;
 use crate::node::{NodeContext, config_files, ha_loop, pooler};
 use crate::operations::{inspect, propose};
-use crate::os::pulse;
 use crate::os::systemd::Notifier;
 use crate::{config, log};
 use surus_pure::config::Config;
@@ -154,7 +153,6 @@ async fn await_rename(context: &NodeContext, former_name: Option<&str>) -> bool 
 /// Runs the node from its first inspection until shutdown.
 async fn run_node(built: Built) {
     let Built { context, words, requests, .. } = built;
-    detach(pulse::run_timer());
     let (ended, end) = tokio::sync::oneshot::channel();
     // A report from before the first poll shows a running server as stopped, and the primary would
     // replace such a synchronous standby. After `ttl`, the previous daemon's report has expired.

@@ -7,12 +7,8 @@
 //! hosts with synchronized clocks, the peers' reports arrive at the same pulse.
 //!
 //! The wall clock is read once and determines only the phase, so setting it delays no task.
-mod timer;
-
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, UNIX_EPOCH};
-
-pub(crate) use timer::run_timer;
 
 /// An instant, and the time since the Unix epoch at that instant.
 static ORIGIN: LazyLock<(Instant, Duration)> =
@@ -20,12 +16,7 @@ static ORIGIN: LazyLock<(Instant, Duration)> =
 
 /// Waits until the next pulse of `interval`. The wait may be much shorter than `interval`.
 pub(crate) async fn wait(interval: Duration) {
-    timer::sleep_until(next(interval)).await;
-}
-
-/// Returns the time of the latest pulse of `interval`.
-pub(crate) fn latest(interval: Duration) -> Instant {
-    next(interval) - interval
+    tokio::time::sleep_until(next(interval).into()).await;
 }
 
 /// Returns the time until the next pulse of `interval`, which is at most `interval`.

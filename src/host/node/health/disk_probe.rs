@@ -46,11 +46,9 @@ impl Task for DiskProbe {
             return Ok(());
         }
         let server = context.server()?;
-        let probed =
+        let errors =
             self.write(context, &server).await.inspect_err(|_| self.detector.clear(context));
-        let Probed { errors, lacks_segment } =
-            probed.context("could not probe the disk of the data directory")?;
-        context.seen.borrow_mut().server.lacks_segment = lacks_segment;
+        let errors = errors.context("could not probe the disk of the data directory")?;
         let text = |(path, error): &(PathBuf, io::Error)| format!("{}: {error}", path.display());
         match errors.iter().find(|(_, error)| disk_error(error).is_symptom()) {
             Some(fault) => self.detector.record(context, Symptom::DiskFails, &text(fault)),
@@ -63,51 +61,38 @@ impl Task for DiskProbe {
             context
                 .warn_once(&format!("could not write to the disk of the data directory: {error}"));
         }
+        // The disk has just responded, so this call is unlikely to hang.
+        let check = move || {
+            server.data().apply_file_mode(&wal_probe(&server));
+            server.has_space_for_segment()
+        };
+        let fits = blocking(check).await.unwrap_or(true);
+        context.seen.borrow_mut().server.lacks_segment = !fits;
         Ok(())
     }
 }
 
-/// The result of one probe.
-struct Probed {
-    /// The probe files that could not be written.
-    errors: Vec<(PathBuf, io::Error)>,
-    /// True if pg_wal has no space for another segment.
-    lacks_segment: bool,
-}
-
 impl DiskProbe {
-    async fn write(&mut self, context: &NodeContext, server: &Server) -> io::Result<Probed> {
+    /// Writes the probe files, and returns those that could not be written.
+    async fn write(
+        &mut self,
+        context: &NodeContext,
+        server: &Server,
+    ) -> io::Result<Vec<(PathBuf, io::Error)>> {
         let mut writer = Writer::reuse_or_start(self.writer.take(), server.run_as.as_ref())?;
         let (symptom, reader) = ((Symptom::DiskHangs, writer.blocked_check()), server.clone());
         let write = async {
-            let (path, mut errors) = (wal_probe(server), Vec::new());
-            errors.extend(writer.write(&path).await?.map(|error| (path, error)));
-            let wal = blocking(move || WalDisk::inspect(&reader)).await.unwrap_or_default();
-            if wal.is_separate {
-                let path = server.data_dir.join(DATA_PROBE);
+            let is_separate = blocking(move || has_separate_wal_disk(&reader)).await == Ok(true);
+            let data_probe = is_separate.then(|| server.data_dir.join(DATA_PROBE));
+            let mut errors = Vec::new();
+            for path in std::iter::once(wal_probe(server)).chain(data_probe) {
                 errors.extend(writer.write(&path).await?.map(|error| (path, error)));
             }
-            io::Result::Ok(Probed { errors, lacks_segment: wal.lacks_segment })
+            io::Result::Ok(errors)
         };
-        let probed = self.detector.wait(context, symptom, write).await?;
+        let errors = self.detector.wait(context, symptom, write).await?;
         self.writer = Some(writer);
-        Ok(probed)
-    }
-}
-
-/// The state of the disk that holds pg_wal.
-#[derive(Default)]
-struct WalDisk {
-    is_separate: bool,
-    lacks_segment: bool,
-}
-
-impl WalDisk {
-    /// Also sets the mode of the probe file. This call blocks.
-    fn inspect(server: &Server) -> WalDisk {
-        server.data().apply_file_mode(&wal_probe(server));
-        let lacks_segment = !server.has_space_for_segment();
-        WalDisk { is_separate: has_separate_wal_disk(server), lacks_segment }
+        Ok(errors)
     }
 }
 

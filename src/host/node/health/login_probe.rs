@@ -1,14 +1,11 @@
 //! Opens a new session regularly. The monitoring session can outlive the server's ability to start
 //! one.
 use std::rc::Rc;
-use std::time::{Duration, Instant};
-
-use tokio::sync::watch;
+use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::detector::{Detector, REPEAT, with_conditions};
 use crate::node::task::{Schedule, Scope, Task};
-use crate::os::pulse;
 use crate::postgres::client::error::Refusal;
 use crate::postgres::client::session::Session;
 use surus_pure::cluster::failover::health::Symptom;
@@ -16,34 +13,14 @@ use surus_pure::cluster::failover::health::errors::LoginError;
 use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 
-/// The interval between logins that succeed. A login adds three lines to PostgreSQL's log if
-/// `log_connections` is on.
-const LONG_INTERVAL: Duration = Duration::from_secs(15);
+/// The interval between logins that succeed, in rounds. A login adds three lines to PostgreSQL's log
+/// if `log_connections` is on.
+const LONG_INTERVAL: u32 = 15;
 /// The interval while a disk is full or the leader is looking for a successor, in rounds.
 const SHORT_INTERVAL: u32 = 3;
 /// The timeout is long because the backend of an abandoned login keeps waiting for its lock, and
 /// occupies a connection slot.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
-
-thread_local! {
-    /// The time at which the last successful login began.
-    static LAST_SUCCESS: watch::Sender<Option<Instant>> = watch::Sender::new(None);
-}
-
-/// Returns the time at which the latest regular login was due.
-pub(super) fn latest_due_time() -> Instant {
-    pulse::latest(LONG_INTERVAL)
-}
-
-/// Waits until a login has succeeded that began at or after `time`.
-pub(super) async fn success_since(time: Instant) {
-    let mut last = LAST_SUCCESS.with(watch::Sender::subscribe);
-    last.wait_for(|began| *began >= Some(time)).await.ok();
-}
-
-pub(super) fn record_success(began: Instant) {
-    LAST_SUCCESS.with(|last| last.send_replace(Some(began)));
-}
 
 /// Tests logins while PostgreSQL is running.
 #[derive(Default)]
@@ -51,8 +28,6 @@ pub(crate) struct LoginProbe {
     detector: Detector,
     /// The number of rounds since the last login.
     waited: u32,
-    /// The result of [`latest_due_time`] in the previous round.
-    due_time: Option<Instant>,
 }
 
 impl Task for LoginProbe {
@@ -63,8 +38,6 @@ impl Task for LoginProbe {
     }
 
     async fn run(&mut self, context: &Rc<NodeContext>) -> Result<(), Problem> {
-        let due_time = latest_due_time();
-        let is_regular = self.due_time.replace(due_time).is_some_and(|before| before != due_time);
         if !is_running(context) {
             self.detector.clear(context);
             return Ok(());
@@ -72,19 +45,15 @@ impl Task for LoginProbe {
         let is_full = context.seen.borrow().remarks.full_disk.is_some();
         let is_urgent = is_full || with_conditions(context, |it| it.leader_has_outage());
         self.waited += 1;
-        let is_due = is_regular || is_urgent && self.waited >= SHORT_INTERVAL;
-        if !is_due && !self.detector.has_symptom() {
+        let interval = if is_urgent { SHORT_INTERVAL } else { LONG_INTERVAL };
+        if !self.detector.has_symptom() && self.waited < interval {
             return Ok(());
         }
         self.waited = 0;
         let to = context.server()?.connection;
         let login = async {
-            let began = Instant::now();
             tokio::select! {
                 opened = Session::open_patiently(&to, "Surus login check", LOGIN_TIMEOUT) => {
-                    if opened.is_ok() {
-                        record_success(began);
-                    }
                     opened.err()
                 }
                 // A connection attempt in a full listen queue can outlast its server.

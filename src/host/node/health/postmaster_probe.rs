@@ -1,25 +1,19 @@
 //! Detects a hung postmaster that no longer responds to new connections. Existing sessions,
 //! including Surus's, may continue to work.
 use std::rc::Rc;
-use std::time::{Duration, Instant};
-
-use tokio::time::timeout_at;
+use std::time::Duration;
 
 use crate::node::NodeContext;
 use crate::node::health::activity::{Activity, was_blocked};
 use crate::node::health::detector::{Detector, STEP};
-use crate::node::health::login_probe;
 use crate::node::task::{Schedule, Scope, Task};
+use crate::postgres::Server;
 use crate::postgres::client::probe::wait_for_response;
-use crate::postgres::{Connection, Server};
 use surus_pure::cluster::failover::health::Symptom;
 use surus_pure::problem::Problem;
 
 /// The interval between connections, unless the ttl is shorter.
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The time that a login gets to replace the probe's connection. It is shorter than [`STEP`], so
-/// that the wait for a failing login is no symptom.
-const LOGIN_WAIT: Duration = Duration::from_millis(200);
 
 /// Opens a new connection regularly while PostgreSQL is running.
 #[derive(Default)]
@@ -48,19 +42,9 @@ impl Task for PostmasterProbe {
 async fn probe_postmaster(server: &Server) {
     let Some(postmaster) = server.held.alive() else { return };
     tokio::select! {
-        () = await_login_or_response(&server.connection, login_probe::latest_due_time()) => {}
+        () = wait_for_response(&server.connection) => {}
         () = until_active(postmaster.pid) => {}
         () = postmaster.exited() => {}
-    }
-}
-
-/// Every connection costs PostgreSQL a new process, so a login that is due at the same time
-/// replaces the probe's connection if it succeeds.
-async fn await_login_or_response(to: &Connection, login_due: Instant) {
-    let limit = login_due + LOGIN_WAIT;
-    let login = login_probe::success_since(login_due);
-    if Instant::now() >= limit || timeout_at(limit.into(), login).await.is_err() {
-        wait_for_response(to).await;
     }
 }
 
@@ -98,24 +82,6 @@ mod tests {
         assert!(early.is_err(), "the postmaster has not responded");
         drop(postmaster);
         tokio::time::timeout(Duration::from_secs(30), trying).await.expect("the probe finishes");
-    }
-
-    #[tokio::test]
-    async fn only_simultaneous_login_replaces_connection() {
-        let (listener, to) = listening().await;
-        let (now, hour) = (Instant::now(), Duration::from_secs(3600));
-        let earlier = now - 2 * LOGIN_WAIT;
-        // The login is due at the first time, and the last successful one began at the second.
-        for (due, began, connects) in
-            [(earlier, earlier, true), (now, earlier, true), (now + hour, now + hour, false)]
-        {
-            login_probe::record_success(began);
-            let has_connected = tokio::select! {
-                () = await_login_or_response(&to, due) => false,
-                accepted = listener.accept() => accepted.is_ok(),
-            };
-            assert_eq!(has_connected, connects);
-        }
     }
 
     /// In a connection storm, the probe's connection may never reach the front of the queue.

@@ -15,7 +15,6 @@ use super::link::Access;
 use super::session::Session;
 use super::{spare, urgent};
 use crate::postgres::{Connection, Server};
-use surus_pure::postgres::wal::lsn::Lsn;
 use surus_pure::problem::Problem;
 
 pub(crate) const HEARTBEAT: &str = "Surus heartbeat";
@@ -25,21 +24,8 @@ const WORK_SETTINGS: &str = "SET lock_timeout = 100";
 /// The interval between two rehearsals. `VACUUM FULL` of a catalog empties its caches.
 const REHEARSAL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The last successful rehearsal in a session.
-struct Rehearsal {
-    session: Weak<Session>,
-    at: Instant,
-    /// The `position` that [`Owner::maintain`] was given.
-    position: Option<Lsn>,
-}
-
-impl Rehearsal {
-    /// Returns true if the caches may have been emptied. Every change of a catalog writes WAL.
-    fn is_outdated(&self, position: Option<Lsn>, now: Instant) -> bool {
-        let is_unchanged = position.is_some() && position == self.position;
-        now >= self.at + REHEARSAL_INTERVAL && !is_unchanged
-    }
-}
+/// The session of the last rehearsal, and its time.
+type Rehearsed = Option<(Weak<Session>, Instant)>;
 
 thread_local! {
     static OWNER: RefCell<Option<Arc<Owner>>> = const { RefCell::new(None) };
@@ -49,7 +35,7 @@ pub(crate) struct Owner {
     heartbeat: Arc<Kept>,
     work: Arc<Kept>,
     /// [`Owner::maintain`] holds the lock.
-    rehearsed: Arc<Mutex<[Option<Rehearsal>; 2]>>,
+    rehearsed: Arc<Mutex<[Rehearsed; 2]>>,
 }
 
 impl Owner {
@@ -77,8 +63,7 @@ impl Owner {
     }
 
     /// Opens the missing session in the background, and keeps the catalog caches of both filled.
-    /// `position` is the end of the WAL, if all changes before it have taken effect.
-    pub(crate) fn maintain(self: Arc<Self>, position: Option<Lsn>) {
+    pub(crate) fn maintain(self: Arc<Self>) {
         if let Some(session) = self.urgent().current() {
             spare::count_with(&session.link);
         }
@@ -88,14 +73,10 @@ impl Owner {
             {
                 let Ok(session) = kept.get().await else { continue };
                 let id = Arc::downgrade(&session);
-                last.take_if(|it| {
-                    !it.session.ptr_eq(&id) || it.is_outdated(position, Instant::now())
-                });
+                last.take_if(|(of, at)| !of.ptr_eq(&id) || at.elapsed() >= REHEARSAL_INTERVAL);
                 if last.is_none() {
                     match session.run(&urgent::rehearsal()).await {
-                        Ok(()) => {
-                            *last = Some(Rehearsal { session: id, at: Instant::now(), position })
-                        }
+                        Ok(()) => *last = Some((id, Instant::now())),
                         Err(problem) => {
                             tracing::debug!(%problem, "could not fill the catalog caches")
                         }
@@ -176,18 +157,6 @@ mod tests {
     use super::*;
     use crate::postgres::testing::server_with_row;
 
-    #[test]
-    fn rehearsal_is_repeated_unless_wal_is_unchanged() {
-        let (at, old, new) = (Instant::now(), Some(Lsn(1)), Some(Lsn(2)));
-        for (before, after, is_repeated) in
-            [(old, old, false), (old, new, true), (None, old, true), (None, None, true)]
-        {
-            let last = Rehearsal { session: Weak::new(), at, position: before };
-            assert!(!last.is_outdated(after, at));
-            assert_eq!(last.is_outdated(after, at + REHEARSAL_INTERVAL), is_repeated);
-        }
-    }
-
     #[tokio::test]
     async fn last_connection_is_left_to_the_administrator() {
         let dir = tempfile::tempdir().expect("a directory");
@@ -195,7 +164,7 @@ mod tests {
             let connection = server_with_row(move |_| vec![free.into()]).await;
             let owner = Owner::keep(&connection, String::new);
             tokio::try_join!(owner.heartbeat.get(), owner.work.get()).expect("two sessions");
-            owner.maintain(None);
+            owner.maintain();
             let other = Connection { database: "app".into(), ..connection.clone() };
             assert_eq!(Session::open(&other, "test").await.is_ok(), is_admitted);
             let server = Server { connection, ..Server::example(dir.path()) };

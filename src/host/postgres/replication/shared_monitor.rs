@@ -17,9 +17,7 @@ thread_local! {
 pub(crate) async fn facts(to: &Connection) -> Result<SqlFacts, Refusal> {
     let (owner, polls) = (Owner::keep(to, preparation), POLLS.with(Arc::clone));
     let facts = Box::pin(polls.run(owner.urgent(), to)).await?;
-    let position = if facts.in_recovery { facts.replay_lsn } else { facts.flush_lsn };
-    // A commit invalidates the caches only after its wait for a standby.
-    owner.maintain((!polls.is_any_commit_waiting()).then_some(position));
+    owner.maintain();
     Ok(facts)
 }
 

@@ -151,11 +151,6 @@ impl Polls {
         self.remembered().waiting_commits
     }
 
-    /// Returns true if a commit waited for a standby in the last successful poll, however briefly.
-    pub(super) fn is_any_commit_waiting(&self) -> bool {
-        !self.remembered().waiting_since.is_empty()
-    }
-
     fn remembered(&self) -> MutexGuard<'_, Remembered> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
