@@ -191,6 +191,8 @@ impl Timeline {
     /// Returns the log lines. A line that several daemons have logged together becomes one entry.
     fn log_entries(&self) -> Vec<Entry> {
         let (mut seen, mut entries) = (BTreeSet::new(), Vec::<Entry>::new());
+        // The index of the last entry without details, by its text.
+        let mut latest = BTreeMap::<String, usize>::new();
         let millisecond = |at: &str| events::time(at).as_millisecond();
         for (member, log, line) in &self.lines {
             if !seen.insert((member, log, &line.at, &line.text)) {
@@ -202,23 +204,27 @@ impl Timeline {
                 repeated.map(|(count, at)| format!("and {count} more until {at}")).collect();
             let since_ms = millisecond(&line.at) - SAME_ENTRY_MS;
             let is_shared = *log == DAEMON && !line.at.is_empty() && details.is_empty();
-            let recent = entries.iter_mut().rev();
-            let mut recent = recent.take_while(|it| is_shared && millisecond(&it.at) >= since_ms);
-            match recent.find(|it| it.text == text && it.details.is_empty()) {
+            let recent = latest.get(&text).map(|index| &mut entries[*index]);
+            match recent.filter(|it| is_shared && millisecond(&it.at) >= since_ms) {
                 Some(same) if same.source == DAEMON && !same.members.contains(member) => {
                     same.members.push(member.clone());
                     same.members.sort();
                 }
-                _ => entries.push(Entry {
-                    at: line.at.clone(),
-                    members: vec![member.clone()],
-                    source: String::from(*log),
-                    text,
-                    details,
-                    transition: None,
-                    severity: line.severity(),
-                    repetitions: line.repeated.as_ref().map_or(0, |(count, _)| *count),
-                }),
+                _ => {
+                    if details.is_empty() {
+                        latest.insert(text.clone(), entries.len());
+                    }
+                    entries.push(Entry {
+                        at: line.at.clone(),
+                        members: vec![member.clone()],
+                        source: String::from(*log),
+                        text,
+                        details,
+                        transition: None,
+                        severity: line.severity(),
+                        repetitions: line.repeated.as_ref().map_or(0, |(count, _)| *count),
+                    });
+                }
             }
         }
         entries
