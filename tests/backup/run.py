@@ -150,7 +150,7 @@ def use_repository(host: Host) -> None:
 
 def set_up(cluster: Cluster) -> None:
     step("Set up pgBackRest")
-    install, _, archive, restart, jobs = blocks("Set up pgBackRest")
+    install, _, _, archive, restart, jobs = blocks("Set up pgBackRest")
     first, *_, last = cluster.members
     for host in cluster.members:
         follow(host, install)

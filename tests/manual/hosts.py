@@ -112,11 +112,6 @@ class Host:
         log = self.file("/var/log/surus.log")
         return log.read_text(errors="replace") if log.exists() else ""
 
-    def read_config(self, pattern: str) -> str:
-        """Returns the only match of a pattern in the configuration file."""
-        (found,) = re.findall(pattern, self.file(CONFIG).read_text(), re.MULTILINE)
-        return str(found)
-
     def edit_config(self, pattern: str, replacement: str) -> None:
         text, count = re.subn(pattern, lambda _: replacement, self.file(CONFIG).read_text(), flags=re.MULTILINE)
         assert count == 1, f"{CONFIG} on {self.name} has {count} matches of {pattern}"

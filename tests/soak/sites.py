@@ -24,7 +24,7 @@ ADDRESSES = {
 }
 STANDBY = (ROOT / "docs/standby-cluster.md").read_text()
 MEMBERS = (ROOT / "docs/members.md").read_text()
-INSTALL, MOUNT, ARCHIVE, _, _ = backup.blocks("Set up pgBackRest")
+INSTALL, MOUNT, _, ARCHIVE, _, _ = backup.blocks("Set up pgBackRest")
 PATIENCE_S = 240
 
 

@@ -17,7 +17,7 @@ pub(crate) fn record(fields: impl IntoIterator<Item = impl AsRef<str>>, delimite
 }
 
 /// Returns the text as a double-quoted YAML scalar on one line.
-pub(super) fn double_quoted(text: &str) -> String {
+pub(crate) fn double_quoted(text: &str) -> String {
     let mut quoted = String::from('"');
     for character in text.chars() {
         match character {

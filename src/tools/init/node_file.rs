@@ -8,7 +8,8 @@ use surus_pure::config::{is_loopback, read_parts};
 
 use super::hosts::Host;
 use super::recipes::Ports;
-use crate::ctl::render::table::yaml;
+use crate::ctl::render::escape::double_quoted;
+use crate::ctl::render::table::{flow, yaml};
 
 const HEADER: &str =
     "# Check changes with `surus validate -i`, and apply them with `systemctl reload surus`.\n";
@@ -135,7 +136,28 @@ fn layout(file: &Value) -> String {
     for (key, value) in sections {
         let space = if value.is_object() { "\n" } else { "" };
         let comment = if key == "bootstrap" { BOOTSTRAP_COMMENT } else { "" };
-        text += &format!("{space}{comment}{}\n", yaml(&json!({key: value})));
+        text += &format!("{space}{comment}{}", section(key, value));
+    }
+    text
+}
+
+/// Formats one section. Each PostgreSQL account gets one line, so that `grep` finds its password.
+fn section(key: &str, value: &Value) -> String {
+    let accounts = value["authentication"].as_object().filter(|_| key == "postgresql");
+    let Some(accounts) = accounts.filter(|it| !it.is_empty() && it.values().all(Value::is_object))
+    else {
+        return yaml(&json!({key: value})) + "\n";
+    };
+    let mut others = value.clone();
+    remove(&mut others, &["authentication"]);
+    let mut text = yaml(&json!({key: others})) + "\n  authentication:\n";
+    for (name, account) in accounts {
+        let pair = |(key, value): (&String, &Value)| match value.as_str() {
+            Some(password) if key == "password" => format!("{key}: {}", double_quoted(password)),
+            _ => format!("{}: {}", flow(&json!(key)), flow(value)),
+        };
+        let pairs = Vec::from_iter(account.as_object().into_iter().flatten().map(pair));
+        text += &format!("    {}: {{{}}}\n", flow(&json!(name)), pairs.join(", "));
     }
     text
 }

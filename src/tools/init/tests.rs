@@ -232,3 +232,19 @@ fn bucket_key_is_written_only_to_a_private_file() {
     assert!(!(steps + &script).contains("s3cr"));
     assert!(!text(dir.path(), "a").contains("--stanza=main"));
 }
+
+#[test]
+fn each_account_has_one_line_with_a_quoted_password() {
+    let dir = tempfile::tempdir().expect("a directory");
+    init(dir.path(), &["a=10.0.0.1"]).expect("the files are written");
+    let text = fs::read_to_string(dir.path().join("out/a/surus.yml")).expect("a file");
+    assert!(text.contains("\n    superuser: {username: postgres, password: \""), "{text}");
+}
+
+#[test]
+fn manual_shows_the_keys_of_the_recipe() {
+    let recipe = include_str!("../../../docs/recipes/pgbackrest-node.yml").lines();
+    let keys = recipe.filter(|line| !line.trim_start().starts_with('#'));
+    let block: String = keys.map(|line| format!("   {line}\n")).collect();
+    assert!(include_str!("../../../docs/backup.md").contains(&block), "{block}");
+}
