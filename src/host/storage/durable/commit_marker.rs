@@ -1,4 +1,4 @@
-//! Stores the number of acknowledged commits in a 16-byte file next to the database.
+//! Stores the number of acknowledged commits in the first 16 bytes of a file next to the database.
 //!
 //! The file is written after a commit is durable and is not synced itself, so after a power failure
 //! it may be behind the database but never ahead. A database that is behind this count has lost
@@ -11,7 +11,7 @@ use std::path::Path;
 use super::damaged;
 
 const MAGIC: [u8; 4] = *b"ack1";
-const SIZE: usize = 16;
+pub(super) const SIZE: usize = 16;
 
 /// The open file and the count that it contains.
 pub struct Mark {

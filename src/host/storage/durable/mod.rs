@@ -113,17 +113,17 @@ impl Database {
 fn open(path: &Path) -> io::Result<Database> {
     create_directory(path)?;
     let lock = lock(path)?;
+    let is_new = !path.join("db").try_exists()?;
+    let acknowledged = path.join("acknowledged");
+    if is_new {
+        Mark::create(&acknowledged)?;
+    }
     if reserve::is_on_btrfs(path) {
         if let Err(error) = reserve::overwrite_in_place(path) {
             tracing::warn!(%error, "could not turn off copy-on-write; a full disk ends the daemon");
         }
         // A file that has just been replaced must not return after a power failure.
         sync_directory(path)?;
-    }
-    let is_new = !path.join("db").try_exists()?;
-    let acknowledged = path.join("acknowledged");
-    if is_new {
-        Mark::create(&acknowledged)?;
     }
     let mark = Mark::open(&acknowledged)?;
     if is_new && mark.value() == 0 {

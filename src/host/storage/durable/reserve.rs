@@ -6,12 +6,13 @@
 //! That requires a file system that overwrites files in place, which btrfs does only on request.
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use rustix::fs::{FallocateFlags, IFlags, fallocate, ioctl_getflags, ioctl_setflags, statfs};
 use rustix::io::Errno;
 
+use super::commit_marker;
 use crate::os::disk_space::DiskSpace;
 use crate::state_files::RESERVE;
 
@@ -23,6 +24,8 @@ const FREE_BYTES_MIN: u64 = 32 * MB;
 const STEP_BYTES: u64 = MB;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
+/// A size that btrfs never stores in its metadata.
+const PAGE_BYTES: u64 = 4096;
 /// `BTRFS_SUPER_MAGIC`.
 const BTRFS: u32 = 0x9123_683e;
 
@@ -76,6 +79,13 @@ pub(super) fn overwrite_in_place(database: &Path) -> io::Result<()> {
             copied.inspect_err(|_| drop(fs::remove_file(&copy)))?;
             fs::rename(&copy, &path)?;
         }
+    }
+    // btrfs stores a small file in its metadata, and then needs a free block for each write.
+    let marker = open(&database.join("acknowledged"), false)?;
+    let length = marker.metadata()?.len();
+    if (commit_marker::SIZE as u64..PAGE_BYTES).contains(&length) {
+        marker.write_all_at(&vec![0; (PAGE_BYTES - length) as usize], length)?;
+        marker.sync_all()?;
     }
     Ok(())
 }
