@@ -116,7 +116,7 @@ impl History {
 
     fn pgbackrest(&self, home: &Path, data: &Path) -> String {
         format!(
-            "pgbackrest --no-config --stanza=main --repo1-path={} --compress-type=lz4 \
+            "pgbackrest --no-config --stanza=main --repo1-path={} \
              --log-level-file=off --lock-path={} --pg1-path={}",
             self.path("archive").display(),
             home.display(),
@@ -134,9 +134,10 @@ impl History {
                 format!("test ! -f {archive} && cp %p {part} && mv {part} {archive}"),
                 format!("cp {archive} %p"),
             ],
-            Tool::Pgbackrest => {
-                [format!("{tool} archive-push %p"), format!("{tool} archive-get %f %p")]
-            }
+            Tool::Pgbackrest => [
+                format!("{tool} --compress-type=lz4 archive-push %p"),
+                format!("{tool} archive-get %f %p"),
+            ],
         }
     }
 
