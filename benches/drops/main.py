@@ -84,7 +84,8 @@ def fill(node: Node, mib: int) -> tuple[str, list[str]]:
     node.ctl("wait", "leader")
     node.shell(f"{node.tool} stanza-create")
     node.sql("CREATE TABLE load (id int, note text); CREATE TABLE wanted (id int)")
-    since, names = node.sql("SELECT now()"), []
+    since = node.sql("SELECT now()")
+    names: list[str] = []
     while len(names) < mib // SEGMENT_MIB:
         node.sql(LOAD)
         node.sql("TRUNCATE load")

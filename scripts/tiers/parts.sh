@@ -136,6 +136,7 @@ check_clones() {
 }
 
 # The oldest release is upgraded only with all members stopped.
+# shellcheck disable=SC2034 # `nextest` reads `excluded`.
 upgrade_from() {
     local dir=$target/releases/${RELEASES[$1]} excluded='none()'
     [ "$1" != 0.2.0 ] || excluded='not test(#release::previous::stopped::*)'

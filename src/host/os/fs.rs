@@ -272,7 +272,7 @@ impl<'a> Files<'a> {
 
     /// Like [`Files::make_dir`], but a new directory never has more permissions than `mode`. Its
     /// parents get the default mode.
-    fn make_dir_with(self, dir: &Path, mode: u32) -> io::Result<()> {
+    pub(crate) fn make_dir_with(self, dir: &Path, mode: u32) -> io::Result<()> {
         self.make_dir_by(dir, || {
             create_dirs(parent_dir(dir), 0o777)?;
             create_dirs(dir, mode)

@@ -74,7 +74,7 @@ impl Server {
 
     fn write_tls_file(&self, dir: PathBuf, name: &str, text: &str) -> Result<(), Problem> {
         for dir in [&self.tls_dir(), &dir] {
-            let made = self.files().make_dir_like(dir, &self.state_dir);
+            let made = self.files().make_dir_with(dir, 0o700);
             made.context(format_args!("could not create {}", dir.display()))?;
         }
         self.files().write_private(&dir.join(name), text)
