@@ -42,7 +42,7 @@ async fn make_all(
     let all: BTreeSet<_> = in_roles.into_iter().flatten().collect();
     for (key, dir) in all {
         let (owner, place) = (server.run_as.clone(), dir.clone());
-        let made = blocking(move || Files::of(owner.as_ref()).make_dir_with(&place, 0o755)).await?;
+        let made = blocking(move || Files::of(owner.as_ref()).make_dir(&place)).await?;
         let shown = dir.display();
         made.context(format_args!("{key}: could not create {shown}"))?;
         // When Surus runs as root, it writes these files itself and PostgreSQL only reads them.
