@@ -73,8 +73,8 @@ fn load(dir: &Path, name: &str) -> Config {
 }
 
 fn passwords(text: &str) -> BTreeSet<String> {
-    let values = text.lines().filter_map(|line| line.trim().strip_prefix("password: "));
-    values.map(|value| value.trim_matches(['"', '\'']).to_owned()).collect()
+    let values = text.lines().filter_map(|line| line.split_once("password: "));
+    values.map(|(_, value)| value.trim_matches(['"', '\'', '}']).to_owned()).collect()
 }
 
 #[test]
