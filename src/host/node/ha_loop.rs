@@ -168,7 +168,7 @@ async fn maintain_server(context: &Rc<NodeContext>, history: &mut HistoryImport)
     status_log::warn_unknown_upstream(context);
 }
 
-/// Further warnings about one configuration would displace the log, and delay the HA loop.
+/// The limit of logged warnings per configuration. More would flood the log and delay the HA loop.
 const LOGGED_WARNINGS_MAX: usize = 100;
 
 /// Makes the replicated configuration effective for subsequent decisions.

@@ -40,7 +40,7 @@ pub use shutdown::{ship_wal, stop};
 const PG_CTL_POLL_WAIT: Duration = Duration::from_millis(250);
 /// Maximum wait for a `pg_ctl stop` that is delayed by a busy host.
 const PG_CTL_POLL_WAIT_MAX: Duration = Duration::from_secs(3);
-/// `pg_ctl restart` can fail one start with its stop, and another with its own start.
+/// The maximum number of retries. Both phases of `pg_ctl restart` can make an attempt fail.
 const INTERFERENCES_MAX: u32 = 2;
 /// Timeout for a child process to notice, at its first wait, that its postmaster has exited.
 const CHILD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -106,7 +106,7 @@ async fn start_or_adopt(context: &Rc<NodeContext>, start_as: StartAs) -> Result<
         if started.is_ok() {
             return started;
         }
-        // `pg_ctl restart` runs until its own server has started, so one of these checks sees it.
+        // During `pg_ctl restart`, either pg_ctl or the server that it started is running.
         if blocking(is_pg_ctl_stopping).await? == Ok(true) {
             tracing::info!("the start has failed while pg_ctl was stopping a server; trying again");
         } else if server.was_started_by_another(known).await {

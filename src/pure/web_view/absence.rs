@@ -1,4 +1,4 @@
-//! Finds the periods in which a member's last recorded state is no longer its state.
+//! Finds the periods in which a member was down or unreachable.
 //!
 //! A daemon that is killed or frozen records nothing. The evidence comes from the other members.
 use super::flows::{Step, is_root, millis};

@@ -132,7 +132,7 @@ fn without_idle(mut flows: Vec<Flow>) -> Vec<Flow> {
     flows
 }
 
-/// Returns true for a `standby` flow whose state does not describe the server. That flow outlasts
+/// Returns true if a `standby` flow's state does not describe the server. That flow runs during
 /// a stop and a rebuild, and ends only in the round after a promotion.
 fn is_idle(position: &Position, root: Option<&Position>) -> bool {
     use node::State::*;

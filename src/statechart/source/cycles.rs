@@ -1,4 +1,4 @@
-//! Finds the nodes of a directed graph that lie on a cycle, with Kosaraju's algorithm.
+//! Uses Kosaraju's algorithm to find the nodes of a directed graph that are part of a cycle.
 
 /// Returns for each node whether a path leads back to it. `successors` lists the edges by source.
 pub fn on_cycle(successors: &[Vec<usize>]) -> Vec<bool> {

@@ -19,12 +19,12 @@ const UNFINISHED: &str = "unfinished.csv";
 /// The most entries in each list of the result, which is replicated.
 const LISTED_MAX: usize = 50;
 
-/// Makes the values readable under any settings. A prepared transaction keeps its locks forever.
+/// Selects unambiguous output formats, and limits the wait for the locks of prepared transactions.
 const SETTINGS: &str = "SET DateStyle = ISO; SET IntervalStyle = postgres; \
     SET extra_float_digits = 3; SET lock_timeout = '10s'";
 const TABLES: &str = "pg_class c JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE relkind = 'r' AND relpersistence = 'p' AND c.oid >= 16384 ORDER BY nspname, relname";
-/// A frozen row keeps its `xmin`, which a transaction of a later epoch has again.
+/// Detects a wraparound, after which a frozen row's `xmin` can equal a lost transaction's ID.
 const HAS_WRAPPED: &str = "SELECT txid_snapshot_xmax(txid_current_snapshot()) > 4294967295";
 
 /// Precondition: the isolated server has finished its recovery of `timeline`. A repetition returns
@@ -117,7 +117,7 @@ impl Export<'_> {
             step.observe(Measure::of_share(done, tables.len() as u64));
             let (oid, table) = (row.get(0).unwrap_or("0"), row.get(1).map(bytes::text));
             let table = table.unwrap_or_default();
-            // COPY would create the file readable by everyone, but keeps the mode of this one.
+            // COPY creates a world-readable file, but keeps the mode of an existing file.
             if !self.server.files().exists(&unfinished)? {
                 self.server.files().write_private(&unfinished, "")?;
             }
@@ -155,7 +155,7 @@ async fn copy(session: &Session, oid: &str, file: &Path) -> Result<u64, Problem>
     count.and_then(|it| it.parse().ok()).ok_or_else(|| "PostgreSQL did not count the rows".into())
 }
 
-/// Gives a finished file its name. Writing the index flushes the directory.
+/// Flushes and renames a finished file. The directory is flushed when the index is written.
 fn keep(server: &Server, from: &Path, to: &Path) -> Result<(), Problem> {
     let kept = server.files().as_postgres_user(|| {
         fs::File::open(from)?.sync_all()?;

@@ -104,7 +104,7 @@ pub(crate) async fn stage(context: &Rc<NodeContext>) -> Result<(), Problem> {
             step.observe(Measure::of_work(done));
             let (from, name, wanted) = (holder.clone(), save.name().to_owned(), file.clone());
             let contents = blocking(move || from.read(&name, &wanted)).await??;
-            // The archive may have more of a replica's last segment, but not of the counted commits.
+            // A replica's save may end before the archive does, but it has all that `--lost` needs.
             let suffices = save.was_primary || job.is_lost();
             let is_first = suffices && timeline_history::file_number(&file).is_none();
             let writer = server.clone();

@@ -15,7 +15,7 @@ const STAND_IN: &str = "'surus_stand_in_' || pg_catalog.pg_backend_pid()";
 const DROP_ATTEMPTS: u32 = 40;
 const DROP_INTERVAL: Duration = Duration::from_millis(25);
 
-/// The SQLSTATE of a creation for which `max_replication_slots` leaves no room.
+/// The SQLSTATE of the error that `max_replication_slots` has been reached.
 pub(crate) const NO_FREE_SLOT: &str = "53400";
 /// The number of such failures after which a round creates no further slots. The configuration may
 /// list thousands.

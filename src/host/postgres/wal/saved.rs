@@ -131,8 +131,8 @@ impl Server {
         read.context(format_args!("could not read {}", path.display())).map(|_| bytes)
     }
 
-    /// Creates a private directory beside the saves. Without a record, it never expires. This call
-    /// blocks.
+    /// Creates a private directory for exported rows next to the saved WAL. Surus never deletes
+    /// that directory. This call blocks.
     pub(crate) fn create_export_dir(&self, name: &str) -> Result<PathBuf, Problem> {
         let dir = self.create_place()?.join(name);
         make_data_dir(&dir, self.run_as.as_ref()).map(|()| dir)

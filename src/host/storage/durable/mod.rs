@@ -122,7 +122,7 @@ fn open(path: &Path) -> io::Result<Database> {
         if let Err(error) = reserve::overwrite_in_place(path) {
             tracing::warn!(%error, "could not turn off copy-on-write; a full disk ends the daemon");
         }
-        // A file that has just been replaced must not return after a power failure.
+        // Makes the renames durable before any commit is written to the new files.
         sync_directory(path)?;
     }
     let mark = Mark::open(&acknowledged)?;

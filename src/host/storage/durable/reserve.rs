@@ -24,7 +24,7 @@ const FREE_BYTES_MIN: u64 = 32 * MB;
 const STEP_BYTES: u64 = MB;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
-/// A size that btrfs never stores in its metadata.
+/// The file size from which btrfs does not store the contents inline in its metadata.
 const PAGE_BYTES: u64 = 4096;
 /// `BTRFS_SUPER_MAGIC`.
 const BTRFS: u32 = 0x9123_683e;
@@ -65,7 +65,7 @@ pub(super) fn is_on_btrfs(database: &Path) -> bool {
 }
 
 /// Makes btrfs overwrite the files of `database` in place, so that a commit needs no new blocks.
-/// That turns its checksums off for them, but every record has its own.
+/// This disables btrfs's checksums for these files, but each record has a checksum.
 ///
 /// Only an empty file accepts the attribute, so an existing one is replaced by a copy.
 /// Precondition: the caller holds the database's lock, and has opened none of its files.

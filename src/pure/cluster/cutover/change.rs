@@ -93,7 +93,7 @@ impl Change {
     }
 }
 
-/// Drops the first lines of a command's output until the rest is as short as an error message.
+/// Removes the first lines of a command's output until it fits the limit for error messages.
 fn keep_last(lines: &mut Vec<String>) {
     while lines.iter().map(|line| line.chars().count()).sum::<usize>() > PROBLEM_CHARS_MAX {
         lines.remove(0);

@@ -27,7 +27,7 @@ pub struct DrillReport {
     /// The last output of a successful `restore.check`. Responses and dumps recognize a command's
     /// output by this key.
     pub last_lines: Option<Vec<String>>,
-    /// The error of a failed drill. That of a failed check has its output.
+    /// The error of a failed drill. If the check failed, the error includes the check's output.
     pub problem: Option<String>,
 }
 

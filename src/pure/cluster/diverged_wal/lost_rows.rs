@@ -15,7 +15,7 @@ use crate::postgres::wal::lsn::Lsn;
 
 /// The file that lists the export. It is written last.
 pub const INDEX: &str = "tables.json";
-/// What no export can contain.
+/// Describes the changes that an export never contains.
 pub const NEVER_EXPORTED: &str = "deleted rows, the previous values of updated rows, sequences, \
                                   large objects, unlogged tables and changes of the schema";
 /// The reason why the restored history must not replace the cluster's data.

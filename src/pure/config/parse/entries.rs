@@ -29,7 +29,7 @@ impl<T> Entries<T> {
         }
     }
 
-    /// Removes an entry. This takes linear time, so collect the others to remove many.
+    /// Removes an entry in linear time. To remove many entries, build a new map instead.
     pub fn remove(&mut self, key: &str) -> Option<T> {
         let at = self.positions.remove(key)?;
         self.positions.values_mut().filter(|later| **later > at).for_each(|later| *later -= 1);

@@ -14,8 +14,8 @@ use crate::postgres::guc::managed::is_from_local;
 pub(super) const STORES: [&str; 7] =
     ["etcd", "etcd3", "consul", "zookeeper", "exhibitor", "kubernetes", "mpp"];
 
-/// The number of keys of a section that are compared with the known keys. A longer section is not
-/// the result of typing, and the comparison is slow.
+/// The number of keys of a section that are compared with the known keys. The comparison is slow,
+/// and a longer section is usually generated.
 const ADVISED_KEYS_MAX: usize = 200;
 const WITHOUT_ADVICE: &str = "has no effect here";
 

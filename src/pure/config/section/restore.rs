@@ -38,7 +38,7 @@ pub struct RestoreSettings {
 }
 
 impl RestoreSettings {
-    /// Returns true if the method can be told which backup to restore.
+    /// Returns true if the method's arguments include the backup label.
     pub(crate) fn passes_backup(&self) -> bool {
         self.args.as_ref().is_some_and(|args| args.contains("{backup}"))
     }

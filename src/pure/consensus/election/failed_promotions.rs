@@ -7,7 +7,7 @@ use crate::cluster::facts::Facts;
 use crate::cluster::state::Decision;
 use crate::consensus::context::Context;
 
-/// The failures that are repeated without a delay, because their cause may be momentary (P10).
+/// The number of retries without a delay. The cause of a failure may be transient (P10).
 const IMMEDIATE_RETRIES: u32 = 3;
 const DELAYS: Limits = Limits { first_ms: 2_000, longest_ms: 30_000 };
 

@@ -3,10 +3,9 @@
 //!
 //! `decide` ranks the collected positions, `leader_seen` tracks the last leader's position,
 //! `shortfall` finds WAL that the best candidate lacks, `starting` waits for a member that has it,
-//! `failed_promotions` spaces out attempts that keep failing,
-//! and `initializer` chooses a member while the cluster does not exist yet. `ending` records how
-//! the previous lease ended, as a `LeaseEnd`, and `handover` lets a switchover collect the positions
-//! early.
+//! `failed_promotions` delays the retries of failing promotions, and `initializer` chooses a member
+//! while the cluster does not exist yet. `ending` records how the previous lease ended, as a
+//! `LeaseEnd`, and `handover` lets a switchover collect the positions early.
 mod decide;
 pub mod ending;
 mod failed_promotions;

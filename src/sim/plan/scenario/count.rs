@@ -45,7 +45,7 @@ impl fmt::Display for Count {
     }
 }
 
-// An untagged enum would replace every error with one that names no mistake.
+// An untagged enum would replace the specific error messages with a generic one.
 impl<'de> Deserialize<'de> for Count {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Count, D::Error> {
         deserializer.deserialize_any(CountVisitor)

@@ -39,8 +39,8 @@ impl Server {
 
     /// Returns the lost transactions in the staged files. This call does not block.
     ///
-    /// pg_waldump writes to a file, because a commit with many subtransactions is a longer line
-    /// than a command's output may have.
+    /// pg_waldump writes to a file, because the line of a commit with many subtransactions exceeds
+    /// the length limit for captured output.
     pub(crate) async fn staged_transactions(
         &self,
         timeline: u32,
