@@ -7,20 +7,20 @@ use std::time::Instant;
 
 use surus_pure::cluster::standby_cluster::handover::Token;
 
-use super::Arguments;
 use super::cluster::{Cluster, wait_until};
 use super::compare::{self, Program};
 use super::harness::sites;
 use super::writers::Writers;
+use super::{Arguments, table};
 
 /// Prints a table. `peer_dir` contains the programs `patroni`, `patronictl` and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let programs = compare::programs(arguments, peer_dir);
-    compare::header(arguments, programs.len());
+    table::header(arguments);
     let pauses = programs.into_iter().map(|program| measure(arguments, program).into());
     let (in_turn, overlapping): (Vec<_>, Vec<_>) = pauses.unzip::<Vec<f64>, Vec<f64>, _, _>();
-    compare::row("Promotion after `demote-cluster` has returned, write pause (s)", in_turn);
-    compare::row("Promotion as soon as the token is shown, write pause (s)", overlapping);
+    table::row("Promotion after `demote-cluster` has returned, write pause (s)", in_turn);
+    table::row("Promotion as soon as the token is shown, write pause (s)", overlapping);
 }
 
 fn measure(arguments: &Arguments, program: Program) -> [Vec<f64>; 2] {
@@ -72,7 +72,7 @@ fn hand_over(from: &Cluster, to: &Cluster, program: Program, overlaps: bool) -> 
 fn control(site: &Cluster, program: Program, arguments: &str) -> Child {
     let (path, subcommand) = match program {
         Program::Patroni(dir) => (dir.join("patronictl"), None),
-        Program::Surus(_) | Program::Mode(_) => (site.nodes[0].program.clone(), Some("ctl")),
+        Program::Surus(_) => (site.nodes[0].program.clone(), Some("ctl")),
     };
     let mut command = Command::new(path);
     command.args(subcommand).arg("-c").arg(site.nodes[0].config()).args(arguments.split(' '));

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::Arguments;
 use super::cluster::wait_until;
 use super::compare::{self, Side};
+use super::faults::{self, Pause};
 use super::sql::Sql;
+use super::{Arguments, table};
 
 /// The replica's initial lag. It is less than the default `wal_keep_size`.
 const LAG_MIB: u64 = 100;
@@ -21,15 +22,15 @@ const SQL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Prints a table. `peer_dir` contains the programs `patroni` and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let programs = compare::programs(arguments, peer_dir);
-    compare::header(arguments, programs.len());
+    table::header(arguments);
     let mut sides = Vec::from_iter(programs.into_iter().map(|it| compare::start(arguments, it).0));
-    let healthy = compare::repeat(&mut sides, arguments.runs, compare::switchover);
-    compare::row("Switchover, write pause (s)", healthy);
+    let healthy = compare::repeat(&mut sides, arguments.runs, faults::switchover);
+    table::pause_row("Switchover", healthy);
     let lagging = compare::repeat(&mut sides, arguments.runs, switchover);
-    compare::row("Switchover with a lagging replica, write pause (s)", lagging);
+    table::pause_row("Switchover with a lagging replica", lagging);
 }
 
-fn switchover(side: &mut Side) -> Duration {
+fn switchover(side: &mut Side) -> Pause {
     let leader = side.cluster.leader();
     let others = side.cluster.others(leader);
     let [primary, candidate, lagging] = [leader, others[0], others[1]].map(|k| {
@@ -51,7 +52,7 @@ fn switchover(side: &mut Side) -> Duration {
     let is_over = AtomicBool::new(false);
     thread::scope(|scope| {
         scope.spawn(|| throttle(receiver, &is_over));
-        let pause = compare::switchover(side);
+        let pause = faults::switchover(side);
         is_over.store(true, Ordering::Relaxed);
         pause
     })

@@ -21,6 +21,7 @@ mod prerequisite;
 mod compare;
 mod cost;
 mod cutover;
+mod faults;
 mod growth;
 mod handover;
 mod lagging;
@@ -28,9 +29,12 @@ mod latency;
 mod load;
 mod memory;
 mod patroni;
+mod pgbench;
 mod quorum;
 mod restart;
 mod stall;
+mod table;
+mod throughput;
 mod traffic;
 
 use std::path::PathBuf;
@@ -47,13 +51,12 @@ use load::Load;
 use writers::WriteLog;
 
 #[derive(Parser)]
-#[command(group(clap::ArgGroup::new("comparison").args(["patroni", "modes"])))]
 struct Arguments {
     /// Lease ttl in seconds (minimum 2); Surus's default timings apply if omitted
     #[arg(long)]
     ttl: Option<u32>,
-    /// Surus's `synchronous_mode`: off, on or quorum. Patroni's is always off
-    #[arg(long, default_value = "off")]
+    /// `synchronous_mode` of every program: off, on or quorum
+    #[arg(long, default_value = "quorum")]
     mode: String,
     /// Number of permanent physical slots
     #[arg(long, default_value_t = 0)]
@@ -73,37 +76,34 @@ struct Arguments {
     /// Compare with Patroni instead of running scenarios; DIR contains `patroni` and `etcd`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["ttl", "scenarios"])]
     patroni: Option<PathBuf>,
-    /// Like --patroni, but compare the write pauses of Surus in the modes `off` and `quorum`
-    #[arg(long, conflicts_with_all = ["ttl", "scenarios", "baseline", "stalls", "traffic"])]
-    modes: bool,
     /// With --patroni, compare only the memory and CPU time of idle clusters
-    #[arg(long, requires = "comparison")]
+    #[arg(long, requires = "patroni")]
     idle: bool,
     /// With --patroni, compare only switchovers of a large database, with and without pgbench
-    #[arg(long, requires = "comparison", conflicts_with = "idle")]
+    #[arg(long, requires = "patroni", conflicts_with = "idle")]
     loaded: bool,
     /// With --patroni, compare only the longest tolerated stalls; requires root
-    #[arg(long, requires = "comparison", conflicts_with_all = ["idle", "loaded"])]
+    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded"])]
     stalls: bool,
     /// With --patroni, compare only restarts of a primary whose checkpoint takes long
-    #[arg(long, requires = "comparison", conflicts_with_all = ["idle", "loaded", "stalls"])]
+    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls"])]
     restart: bool,
     /// With --patroni, compare only switchovers with and without a lagging replica
-    #[arg(long, requires = "comparison", conflicts_with_all = ["idle", "loaded", "stalls", "restart"])]
+    #[arg(long, requires = "patroni", conflicts_with_all = ["idle", "loaded", "stalls", "restart"])]
     lagging: bool,
     /// With --patroni, compare only handovers between two sites
-    #[arg(long, requires = "comparison")]
+    #[arg(long, requires = "patroni")]
     #[arg(conflicts_with_all = ["idle", "loaded", "stalls", "restart", "lagging"])]
     handover: bool,
     /// With --patroni, also measure this binary of an earlier release
-    #[arg(long, value_name = "FILE", requires = "comparison")]
+    #[arg(long, value_name = "FILE", requires = "patroni")]
     baseline: Option<PathBuf>,
     /// Measure the traffic of idle clusters instead of running scenarios
     #[arg(long, conflicts_with_all = ["ttl", "scenarios", "patroni"])]
     traffic: bool,
     /// Scenarios to run (default: all): bring_up, switchover, switchover_loaded, postmaster_kill,
     /// daemon_kill, node_death, node_death_loaded, daemon_freeze, idle, full_load, replica_build,
-    /// quorum; latency, growth, restore and upgrade run only if they are the only scenario
+    /// quorum; latency, growth, throughput, restore and upgrade run only if they are the only scenario
     scenarios: Vec<String>,
     #[command(flatten)]
     latency: latency::Options,
@@ -121,8 +121,7 @@ type Scenario<'a> = (&'a str, bool, &'a dyn Fn(&mut Cluster) -> String);
 
 fn main() {
     let arguments = Arguments::parse();
-    if arguments.patroni.is_some() || arguments.modes {
-        let dir = &arguments.patroni.clone().unwrap_or_default();
+    if let Some(dir) = &arguments.patroni {
         let run = match (arguments.stalls, arguments.restart) {
             (true, _) => stall::run,
             (_, true) => restart::run,
@@ -138,6 +137,7 @@ fn main() {
     match arguments.scenarios.as_slice() {
         [only] if only == "latency" => return latency::run(&arguments),
         [only] if only == "growth" => return growth::run(&arguments),
+        [only] if only == "throughput" => return throughput::run(&arguments),
         [only] if only == "restore" => return cutover::restore(&arguments),
         [only] if only == "upgrade" => return cutover::upgrade(&arguments),
         _ => {}
@@ -235,7 +235,7 @@ fn under_writes(
     fault: impl FnOnce(&mut Cluster, usize),
 ) -> (WriteLog, Instant) {
     let leader = cluster.leader();
-    let writers = cluster.writers();
+    let writers = cluster.resume_writers(leader);
     wait_until("some writes", 20, || writers.acked().len() > 100);
     let started = Instant::now();
     fault(cluster, leader);

@@ -8,8 +8,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
 use super::compare::{self, Program, Side};
+use super::faults::Pause;
 use super::sql::Sql;
-use super::{Arguments, http, under_writes};
+use super::{Arguments, http, table, under_writes};
 
 /// The amounts of dirty buffers, in MiB.
 const DIRTY_MIB: [u64; 3] = [0, 100, 400];
@@ -21,11 +22,11 @@ const SQL_TIMEOUT: Duration = Duration::from_secs(300);
 /// Prints a table. `peer_dir` contains the programs `patroni` and `etcd`.
 pub fn run(arguments: &Arguments, peer_dir: &Path) {
     let programs = compare::programs(arguments, peer_dir);
-    compare::header(arguments, programs.len());
+    table::header(arguments);
     let mut sides = Vec::from_iter(programs.into_iter().map(|it| start(arguments, it)));
     for mib in DIRTY_MIB {
         let pauses = compare::repeat(&mut sides, arguments.runs, |side| restart(side, mib));
-        compare::row(&format!("Restart with {mib} MiB of dirty buffers, write pause (s)"), pauses);
+        table::pause_row(&format!("Restart with {mib} MiB of dirty buffers"), pauses);
     }
 }
 
@@ -39,7 +40,7 @@ fn start(arguments: &Arguments, program: Program) -> Side {
     compare::start_planned(cluster, program).0
 }
 
-fn restart(side: &mut Side, mib: u64) -> Duration {
+fn restart(side: &mut Side, mib: u64) -> Pause {
     let checkpointer = dirty_buffers(side, mib);
     let (write_log, _) = under_writes(&mut side.cluster, |cluster, leader| {
         let is_over = AtomicBool::new(false);
@@ -52,7 +53,7 @@ fn restart(side: &mut Side, mib: u64) -> Duration {
         let (status, text) = response.expect("a response");
         assert_eq!(status, 200, "{text}");
     });
-    write_log.longest_gap()
+    Pause::of(&side.cluster, &write_log)
 }
 
 /// Fills a table that has one row on each page. Returns the primary's checkpointer.

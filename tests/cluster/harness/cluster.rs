@@ -352,7 +352,7 @@ impl Cluster {
         (0..self.nodes.len()).filter(|other| *other != k).collect()
     }
 
-    fn number_of(&self, name: &str) -> Option<usize> {
+    pub fn number_of(&self, name: &str) -> Option<usize> {
         self.nodes.iter().position(|node| node.name == name)
     }
 
