@@ -39,7 +39,7 @@ passwords:
   existingSecret: ""
 
 tls:
-  # A Secret with the keys tls.crt and tls.key, such as one of cert-manager. It enables TLS in PostgreSQL.
+  # A Secret with the keys tls.crt and tls.key, such as one of cert-manager. PostgreSQL uses it instead of a generated certificate.
   existingSecret: ""
 
 # The dynamic configuration. Each `helm upgrade` replaces the cluster's dynamic configuration with this one.
