@@ -5,6 +5,7 @@ cluster:
   nodes: 3
   config:
     synchronous_mode: false
+    check_timeline: false
     ttl: 3
     loop_wait: 1
     retry_timeout: 1
@@ -76,7 +77,7 @@ story:
   fault:
     sites_change:
       ms: 30000
-- at_ms: 21108
+- at_ms: 21834
   fault:
     power_cut:
       target: leader

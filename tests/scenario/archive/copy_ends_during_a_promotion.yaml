@@ -1,9 +1,9 @@
 scenario: >-
   A new replica starts after the leader has archived its new history, but before it has reported
   that timeline. The replica gets a fixed target, and is restarted to follow the new timeline.
-source: surus sim --seed 10000138768 --clustered
+source: the faults of surus sim --seed 10000138768 --clustered, with other timing
 cluster:
-  seed: 10000138768
+  seed: 22
   nodes: 3
   config:
     ttl: 3

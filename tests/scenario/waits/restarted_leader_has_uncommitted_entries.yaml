@@ -11,5 +11,5 @@ cluster:
     operations_fail: 0, flush_ms_max: 8, start_ms_max: 800, copy_ms_max: 1500, stream_ms_max: 15, write_ms_max: 30,
     heal_at: 16015}
 story:
-  - {at_ms: 5990, fault: {isolate: {target: leader, ms: 32487}}}
+  - {at_ms: 5860, fault: {isolate: {target: leader, ms: 32487}}}
   - {at_ms: 15015, fault: {lose_site: {target: leader, ms: 41910}}}

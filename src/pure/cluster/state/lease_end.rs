@@ -13,7 +13,7 @@ pub struct LeaseEnd {
     /// The name of the holder.
     pub holder: String,
     pub cause: Cause,
-    /// The time for which the lease was not renewed, or 0 if its holder returned it.
+    /// The ttl of the lease, or 0 if its holder returned it because it could not renew it.
     pub ttl_ms: Millis,
     /// The holder's timeline and WAL position, if the command that ended the lease has them.
     pub position: Option<(u32, Lsn)>,
@@ -95,5 +95,20 @@ impl LeaseEnd {
     pub(crate) fn wins_tie(&self) -> bool {
         let is_lapse = matches!(self.cause, Cause::Unreachable | Cause::NotRenewed);
         is_lapse && !self.observed.had_outage && !self.failed_to_recover()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Promise P2: such a primary may have commits that no report has shown.
+    #[test]
+    fn clean_stop_on_request_proves_the_recovery() {
+        let observed = Observations { was_recovering: true, ..Observations::default() };
+        let end = |cause, clean| LeaseEnd { cause, clean, observed, ..LeaseEnd::default() };
+        assert!(!end(Cause::DaemonStopped, true).failed_to_recover());
+        assert!(end(Cause::DaemonStopped, false).failed_to_recover());
+        assert!(end(Cause::Unreachable, true).failed_to_recover());
     }
 }
