@@ -95,9 +95,9 @@ impl<'a> NewPrimary<'a> {
     /// from this standby. Its WAL receiver must then end before the poll for the floor.
     pub fn may_confirm_to_previous_leader(&self) -> bool {
         let before = self.cluster.sync.as_ref().and_then(|set| set.before.as_deref());
-        let is_released =
-            |set: &Sync| self.last_lease(&set.leader).is_some_and(|it| it.ttl_ms == 0);
-        before.is_some_and(|set| set.leader != self.name && !is_released(set))
+        let has_stopped =
+            |set: &Sync| self.last_lease(&set.leader).is_some_and(|it| it.clean || it.ttl_ms == 0);
+        before.is_some_and(|set| set.leader != self.name && !has_stopped(set))
     }
 
     /// Returns the command to propose before a promotion to the timeline `reserved`, if any.

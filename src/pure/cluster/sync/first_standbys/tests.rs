@@ -89,6 +89,16 @@ fn only_promotable_replica_that_needs_no_rewind_is_awaited() {
 
 /// Promise P2.
 #[test]
+fn stream_is_ended_only_if_previous_leader_may_run() {
+    for (clean, may_confirm) in [(true, false), (false, true)] {
+        let mut cluster = handed_over();
+        let end = LeaseEnd { epoch: 1, holder: "b".into(), ttl_ms: 10_000, ..Default::default() };
+        cluster.lease_end = Some(LeaseEnd { clean, ..end }.into());
+        assert_eq!(decide(&cluster, &[], |it| it.may_confirm_to_previous_leader()), may_confirm);
+    }
+}
+
+#[test]
 fn first_set_has_a_floor_and_binds_a_repeated_promotion() {
     let cluster = with_first_set();
     let set = cluster.sync.as_ref().expect("a set");
