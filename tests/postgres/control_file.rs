@@ -15,15 +15,7 @@ async fn assert_same_as_pg_controldata(server: &Server) {
             break (file, all.expect("pg_controldata succeeds"));
         }
     };
-    let expected = Control {
-        system_identifier: all.system_identifier,
-        state: all.state,
-        checkpoint: all.checkpoint,
-        timeline: all.timeline,
-        min_recovery_end: all.min_recovery_end,
-        min_recovery_timeline: all.min_recovery_timeline,
-        ..Control::default()
-    };
+    let expected = Control { catalog_version: String::new(), checksums: false, ..all };
     assert_eq!(summary(&file), Some(expected));
 }
 

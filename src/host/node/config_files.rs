@@ -311,7 +311,7 @@ async fn needs_logical_level(
 
 /// Reads the control file, or returns defaults if a base backup in progress has none yet.
 async fn control(server: &Server) -> Result<Control, Problem> {
-    match server.control().await {
+    match server.control_summary().await {
         Err(_) if !server.files().exists(&server.data_dir.join("global/pg_control"))? => {
             Ok(Control::default())
         }

@@ -1,4 +1,6 @@
 //! Checks and decodes a `pg_control` file that was read while its server may have been writing it.
+use std::collections::BTreeMap;
+
 use crc::{CRC_32_ISCSI, Crc};
 
 use crate::postgres::format::controldata::Control;
@@ -7,9 +9,18 @@ use crate::postgres::wal::lsn::Lsn;
 /// The file's path in the data directory.
 pub const PATH: &str = "global/pg_control";
 
-/// The offsets of `minRecoveryPointTLI` and `wal_log_hints` from `minRecoveryPoint`.
+/// The offsets of later fields from `minRecoveryPoint`.
 const MIN_RECOVERY_TIMELINE: usize = 8;
+const WAL_LEVEL: usize = 36;
 const WAL_LOG_HINTS: usize = 40;
+const LIMITS: [(&str, usize); 5] = [
+    ("max_connections", 44),
+    ("max_worker_processes", 48),
+    ("max_wal_senders", 52),
+    ("max_prepared_transactions", 56),
+    ("max_locks_per_transaction", 60),
+];
+const TRACK_COMMIT_TIMESTAMP: usize = 64;
 /// The CRC directly follows the data, whose length depends on the version but is in this range.
 const DATA_BYTES: std::ops::Range<usize> = 200..512;
 
@@ -54,8 +65,30 @@ fn min_recovery_offset(file: &[u8]) -> Option<usize> {
     }
 }
 
-/// Returns the system identifier, the state, the last checkpoint and the minimum recovery point of
-/// a running server or a cleanly stopped primary. All other fields have their defaults.
+/// Returns the offset of `xlog_seg_size`. PostgreSQL 19 has added a field before it.
+fn segment_size_offset(file: &[u8]) -> Option<usize> {
+    let distance = if versions(file)?.0 < 1900 { 92 } else { 96 };
+    Some(min_recovery_offset(file)? + distance)
+}
+
+/// Returns the settings of the server that wrote the WAL, as pg_controldata prints them.
+fn settings(file: &[u8], min_recovery_at: usize) -> Option<BTreeMap<String, String>> {
+    let switch = |at: usize| Some(if *file.get(min_recovery_at + at)? == 0 { "off" } else { "on" });
+    let level = word(file, min_recovery_at + WAL_LEVEL)?;
+    let named = [
+        ("wal_level", *["minimal", "replica", "logical"].get(level as usize)?),
+        ("wal_log_hints", switch(WAL_LOG_HINTS)?),
+        ("track_commit_timestamp", switch(TRACK_COMMIT_TIMESTAMP)?),
+    ];
+    let mut settings = BTreeMap::from(named.map(|(name, value)| (name.into(), value.into())));
+    for (name, at) in LIMITS {
+        settings.insert(name.into(), word(file, min_recovery_at + at)?.to_string());
+    }
+    Some(settings)
+}
+
+/// Decodes the file of a running or crashed server, or of a cleanly stopped primary. The fields
+/// `catalog_version` and `checksums` keep their defaults.
 ///
 /// Returns `None` for any other state, a damaged file, or an unknown layout. The offsets are those
 /// of `ControlFileData` in `pg_control.h` of PostgreSQL 13 to 19 on 64-bit platforms.
@@ -72,9 +105,13 @@ pub fn summary(file: &[u8]) -> Option<Control> {
         system_identifier: long(file, 0)?.to_string(),
         state: state.to_owned(),
         checkpoint: Lsn(long(file, 32)?),
+        redo: Lsn(long(file, 40)?),
         timeline: word(file, 48)?,
         min_recovery_end: Lsn(long(file, min_recovery_at)?),
         min_recovery_timeline: word(file, min_recovery_at + MIN_RECOVERY_TIMELINE)?,
+        wal_segment_bytes: word(file, segment_size_offset(file)?)?.into(),
+        wal_log_hints: logs_hints(file),
+        settings: settings(file, min_recovery_at)?,
         ..Control::default()
     })
 }
