@@ -13,6 +13,7 @@ use surus_pure::cluster::facts::sql::SqlFacts;
 use surus_pure::cluster::sort_order::Orders;
 use surus_pure::cluster::sort_order::watch::{Duties, Found, Work};
 use surus_pure::cluster::standby_cluster::remote::RemoteRelation;
+use surus_pure::flow::node::State;
 use surus_pure::problem::Problem;
 
 /// The timeout is long because the backend of an abandoned login keeps waiting for its lock.
@@ -69,7 +70,10 @@ fn next_work(context: &NodeContext, server: &str) -> Option<Work> {
         return None;
     }
     state.watch.update(duties);
-    state.watch.next(clock::now())
+    // The logins of a search would compete with the promotion, for which the clients are waiting.
+    let is_promoting = context.seen.borrow().node_state == Some(State::Promoting);
+    let is_postponed = |work: &Work| is_promoting && matches!(work, Work::List | Work::Search(_));
+    state.watch.next(clock::now()).filter(|work| !is_postponed(work))
 }
 
 async fn perform(context: &NodeContext, work: &Work) -> Result<Found, Problem> {
