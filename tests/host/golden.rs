@@ -37,8 +37,8 @@ use tempfile::TempDir;
 use crate::consensus::peers::{hello, node_with};
 use crate::ports::free_ports;
 
-const RELEASES: [&str; 9] =
-    ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"];
+const RELEASES: [&str; 10] =
+    ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"];
 const NODES: [&str; 3] = ["n1", "n2", "witness"];
 /// Frame types.
 const HELLO: u8 = 1;
@@ -97,6 +97,15 @@ fn state_has_the_digest_that_its_release_reported() {
             assert_eq!(digests[node]["entry"], state.applied, "{release} {node}");
             assert_eq!(digests[node]["digest"], state.digest(), "{release} {node}");
         }
+    }
+}
+
+#[test]
+fn states_with_the_records_of_0_11_0_have_their_digests() {
+    let digests = read_json(&sample("0.11.0", "more-digests.json"));
+    for node in ["defaults", "site-b"] {
+        let state = StateDir::unpack("0.11.0", node).replay();
+        assert_eq!(digests[node], json!({"entry": state.applied, "digest": state.digest()}));
     }
 }
 
@@ -377,6 +386,7 @@ fn entries_that_raise_the_feature_level_are_read() {
         ("0.8.0", "0.7.0"),
         ("0.9.0", "0.7.0"),
         ("0.10.0", "0.7.0"),
+        ("0.11.0", "0.11.0"),
     ] {
         for node in NODES {
             let state = StateDir::unpack(release, node).replay();

@@ -43,11 +43,11 @@ fn column(rows: &Value, key: &str) -> Value {
 #[test]
 fn dumps_of_earlier_releases_open() {
     for release in
-        ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"]
+        ["0.1.0", "0.2.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"]
     {
         let dir = unpack(release);
         let replica_states = match release {
-            "0.10.0" => json!(["following", "replicating"]),
+            "0.10.0" | "0.11.0" => json!(["following", "replicating"]),
             _ => json!(["following"]),
         };
         for n1 in ["n1/running-dump.json", "n1/dump.json"] {

@@ -73,6 +73,15 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn keys_that_0_11_0_saved_are_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let text =
+            std::fs::read_to_string(crate::testing::golden("0.11.0/markers").join(NODE_KEYS));
+        private_file::write(&dir.path().join(NODE_KEYS), &text.expect("read")).expect("written");
+        assert!(load_keys(dir.path()).is_some());
+    }
+
     /// Spec: SEC-23.
     #[test]
     fn saved_keys_are_proved_on_one_connection_only() {

@@ -7,23 +7,28 @@ use std::process::Command;
 
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Snapshot};
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::journal::Journal;
 use super::raft_log::{Loaded, SledLog};
 use crate::testing::golden;
+use surus_pure::cluster::diverged_wal::lost_rows::LostRows;
+use surus_pure::cluster::diverged_wal::saved::SavedWal;
 use surus_pure::cluster::membership::release::check_peer;
+use surus_pure::cluster::slots::logical::LogicalSlotTracker;
 use surus_pure::cluster::state::{ClusterState, Member};
 use surus_pure::consensus::message::PeerMessage;
 use surus_pure::consensus::raft::encoding::{check, encode};
 use surus_pure::consensus::recovery::snapshot_file::Saved;
 use surus_pure::flow::any::{Visitor, visit};
 use surus_pure::machine::{FollowsSituation, Input, Record};
+use surus_pure::postgres::wal::archiving::progress::Progress;
 
 /// The releases whose samples have a cutover or the end of a lease.
-const RELEASES: [&str; 6] = ["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"];
+const RELEASES: [&str; 7] = ["0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"];
 
 /// Returns the entries of a directory whose names end in `suffix`, or none if it does not exist.
 fn files(directory: &Path, suffix: &str) -> Vec<PathBuf> {
@@ -84,7 +89,16 @@ fn log_entries_encode_to_the_same_bytes() {
             }
         }
     }
-    let expected = ["Cutover", "EndLease", "Grant", "Initialised", "Release", "SetSync"];
+    let expected = [
+        "Cutover",
+        "EndLease",
+        "Grant",
+        "Initialised",
+        "Peers",
+        "Release",
+        "SetSortOrder",
+        "SetSync",
+    ];
     assert!(admissions > 0 && expected.iter().all(|it| commands.contains(*it)), "{commands:?}");
 }
 
@@ -122,13 +136,30 @@ fn saved_snapshots_encode_to_the_same_bytes() {
 }
 
 #[test]
-fn peer_messages_of_0_10_0_encode_to_the_same_value() {
-    for name in ["peer-messages.jsonl", "fault-reports.jsonl"] {
-        for line in read(&golden("0.10.0").join(name)).lines() {
+fn peer_messages_since_0_10_0_encode_to_the_same_value() {
+    for name in
+        ["0.10.0/peer-messages.jsonl", "0.10.0/fault-reports.jsonl", "0.11.0/fault-reports.jsonl"]
+    {
+        for line in read(&golden(name)).lines() {
             let message: PeerMessage = serde_json::from_str(line).expect("the message decodes");
             assert_eq!(json!(message), line.parse::<Value>().expect("valid JSON"), "{name}");
         }
     }
+}
+
+#[track_caller]
+fn assert_is_read_without_loss<T: DeserializeOwned + Serialize>(name: &str) {
+    let text = read(&golden(name));
+    let value: T = serde_json::from_str(&text).expect("the file decodes");
+    assert_eq!(json!(value), text.parse::<Value>().expect("valid JSON"), "{name}");
+}
+
+#[test]
+fn small_files_of_0_11_0_are_read_without_loss() {
+    assert_is_read_without_loss::<Progress>("0.11.0/markers/archive-progress.json");
+    assert_is_read_without_loss::<LogicalSlotTracker>("0.11.0/markers/logical_slots");
+    assert_is_read_without_loss::<SavedWal>("0.11.0/markers/saved.json");
+    assert_is_read_without_loss::<LostRows>("0.11.0/markers/tables.json");
 }
 
 /// These releases have the same handshake, so only a report shows which of them a peer runs.

@@ -13,7 +13,8 @@ use crate::harness::cluster::{Cluster, Node, Spec, wait_until};
 use crate::harness::http;
 
 /// The recording of 0.4.0 also has every code and field that 0.2.0 returns for these requests.
-const RELEASES: [&str; 7] = ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"];
+const RELEASES: [&str; 8] =
+    ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0"];
 const ROLES: [&str; 4] = ["leader", "synchronous replica", "replica", "witness"];
 const LATER: &str = "2099-01-01T00:00:00+00:00";
 

@@ -206,6 +206,18 @@ mod tests {
     }
 
     #[test]
+    fn certificate_that_0_11_0_generated_is_usable() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let server = Server::example(dir.path());
+        fs::create_dir_all(&server.state_dir).expect("a directory");
+        let mut tar = std::process::Command::new("tar");
+        tar.args(["--no-same-owner", "-xzf"])
+            .arg(crate::testing::golden("0.11.0/markers/tls.tar.gz"));
+        assert!(tar.current_dir(&server.state_dir).status().expect("tar runs").success());
+        assert!(server.usable_certificate(NOW_S).is_some());
+    }
+
+    #[test]
     fn certificate_of_a_member_is_kept_until_it_publishes_another() {
         let dir = tempfile::tempdir().expect("a directory");
         let server = Server::example(dir.path());

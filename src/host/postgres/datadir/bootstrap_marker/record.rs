@@ -196,6 +196,17 @@ mod tests {
     }
 
     #[test]
+    fn findings_that_0_11_0_recorded_are_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (server, samples) =
+            (Server::example(dir.path()), crate::testing::golden("0.11.0/markers"));
+        std::fs::copy(samples.join(FILE_NAME), server.data().restore_record_path())
+            .expect("copied");
+        let record = server.data().restore_record().expect("read").expect("a known version");
+        assert!(json!(record.findings).to_string().contains("public.old"), "{record:?}");
+    }
+
+    #[test]
     fn recorded_limits_never_decrease() {
         let mut record = RestoreRecord::default();
         for value in ["90", "200", "100"] {
