@@ -90,7 +90,9 @@ def connection_storm(deployment: Deployment) -> None:
         statement = f"SELECT 'served' FROM pg_sleep({1 if route is Route.POOLER else 10})"
         # Debian's wrapper would start Perl for each session.
         psql = f"/usr/lib/postgresql/*/bin/psql '{conninfo} {LOGIN}' -XAtc \"{statement}\""
-        lines = deployment.app.run(f"for _ in $(seq {STORM_SESSIONS}); do {psql} & done; wait").splitlines()
+        # libpq repeats a refused TLS connection without TLS, and prints both errors. `echo` joins them.
+        session = f"echo $({psql} 2>&1)"
+        lines = deployment.app.run(f"for _ in $(seq {STORM_SESSIONS}); do {session} & done; wait").splitlines()
         return Counter("refused" if CONNECTION_LIMIT.search(line) else line for line in lines)
 
     targets = [address for address in addresses(deployment) if address[0] is not Route.REPLICAS]
