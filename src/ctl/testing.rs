@@ -9,18 +9,27 @@ use super::client::Client;
 /// Returns a client of a fake member that passes each request's text to `answer`. An array result
 /// is the list of members or events, an object is the complete body, and `None` sends no response.
 pub fn client(mut answer: impl FnMut(&str) -> Option<Value> + Send + 'static) -> Client {
+    client_of_responses(move |received| {
+        let answer = answer(received)?;
+        let body = match answer.is_object() || received.starts_with("GET /events ") {
+            true => answer.to_string(),
+            false => json!({"surus": {"quorum": true}, "members": answer}).to_string(),
+        };
+        Some(("200 OK".into(), body))
+    })
+}
+
+/// Like [`client`], but `respond` returns the status, followed by any headers, and the body.
+pub fn client_of_responses(
+    mut respond: impl FnMut(&str) -> Option<(String, String)> + Send + 'static,
+) -> Client {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let endpoint =
         format!("http://{}", listener.local_addr().expect("the listener has an address"));
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
-            let received = request(&mut stream);
-            let Some(answer) = answer(&received) else { continue };
-            let body = match answer.is_object() || received.starts_with("GET /events ") {
-                true => answer.to_string(),
-                false => json!({"surus": {"quorum": true}, "members": answer}).to_string(),
-            };
-            let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
+            let Some((status, body)) = respond(&request(&mut stream)) else { continue };
+            let head = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n", body.len());
             stream.write_all((head + &body).as_bytes()).ok();
         }
     });

@@ -68,16 +68,37 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
         record_failure();
         return Ok(());
     }
-    let answer = client.replace_config(&after, version.as_deref(), ACTION_WAIT)?;
-    match answer.code {
-        200 => line("Configuration changed"),
-        409 => return Err("Config modification aborted due to concurrent changes".into()),
-        code => {
-            let text = format!("Configuration not changed: {code}, {}", answer.body.trim());
-            return Err(text.into());
-        }
-    }
+    replace(client, &scope, (&before, version), &after)?;
+    line("Configuration changed");
     Ok(())
+}
+
+/// Replaces the configuration with `after`, provided that it is still `before`. The version alone
+/// does not tell, because it also changes when the cluster chooses other defaults.
+fn replace(
+    client: &Client,
+    scope: &str,
+    (before, mut version): (&Value, Option<String>),
+    after: &Value,
+) -> Outcome {
+    loop {
+        let answer = client.replace_config(after, version.as_deref(), ACTION_WAIT)?;
+        if answer.code == 200 {
+            return Ok(());
+        }
+        if answer.code == 409 {
+            let (stored, stored_version) = current(client, scope)?;
+            if stored != *before {
+                return Err("Config modification aborted due to concurrent changes".into());
+            }
+            if stored_version != version {
+                version = stored_version;
+                continue;
+            }
+        }
+        let (code, reason) = (answer.code, answer.body.trim());
+        return Err(format!("Configuration not changed: {code}, {reason}").into());
+    }
 }
 
 fn unified_diff(before: &Value, after: &Value) -> String {
@@ -276,6 +297,7 @@ fn open_editor(path: &Path) -> Outcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ctl::testing::client_of_responses;
     use serde_json::json;
 
     fn after(settings: &[&str], prefix: &str) -> Value {
@@ -284,6 +306,32 @@ mod tests {
             set(&mut config, setting, prefix).expect("a valid setting");
         }
         config
+    }
+
+    /// Replaces version 1 of `{"ttl": 30}` at a member that has `stored` in `version`.
+    fn replace_at(stored: Value, version: u64, accepts: bool) -> Outcome {
+        let client = client_of_responses(move |request| {
+            let is_current = request.to_lowercase().contains(&format!("if-match: \"{version}\""));
+            let (code, body) = match request.starts_with("PUT /config") {
+                true if is_current && accepts => (200, json!({})),
+                true => (409, json!("a restore is running")),
+                false if request.starts_with("GET /config") => (200, stored.clone()),
+                false => (200, json!({"surus": {"quorum": true}, "members": []})),
+            };
+            Some((format!("{code} Status\r\nETag: \"{version}\""), body.to_string()))
+        });
+        replace(&client, "demo", (&json!({"ttl": 30}), Some("\"1\"".into())), &json!({"ttl": 20}))
+    }
+
+    #[test]
+    fn only_another_document_is_a_concurrent_change() {
+        assert_eq!(replace_at(json!({"ttl": 30}), 2, true), Ok(()));
+        let conflict = "Config modification aborted due to concurrent changes";
+        assert_eq!(replace_at(json!({"ttl": 40}), 2, true), Err(conflict.into()));
+        let refusal = r#"Configuration not changed: 409, "a restore is running""#;
+        for version in [1, 2] {
+            assert_eq!(replace_at(json!({"ttl": 30}), version, false), Err(refusal.into()));
+        }
     }
 
     #[test]
