@@ -1,9 +1,9 @@
 //! Tests how a daemon handles a guard from its previous run and a guard that is not armed.
 use std::fs::File;
-use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::future::poll_fn;
+use std::path::Path;
 use std::pin::pin;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rustix::fs::{CWD, mkfifoat};
@@ -20,6 +20,7 @@ use surus_pure::cluster::state::command::Command;
 use surus_pure::consensus::io::Input;
 use surus_pure::operation::{Operation, Report, Source, StopMode};
 use surus_pure::problem::Problem;
+use tokio::time::Instant;
 
 use crate::contract::Site;
 use crate::guard_arming::{armed, kill_guard};
@@ -185,51 +186,31 @@ async fn server_does_not_become_writable_if_guard_just_died() {
     let mut daemon = bootstrapped_node(fixture.dir.path(), "").await;
     execute_ok(&mut daemon, stop(StopMode::Fast)).await;
     let epoch = daemon.epoch();
-    let hold = block_control_reads(&daemon, &fixture);
     let assert_refused = |done: Result<Report, Problem>| {
         let refused = done.expect_err("the server has no guard");
         assert!(refused.says("the guard is not armed"), "{refused}");
     };
     execute_ok(&mut daemon, Operation::ArmGuard { epoch }).await;
-    std::fs::write(&hold, "").expect("written");
-    let guard_exit = async {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        kill_guard(&daemon).await;
-        std::fs::remove_file(&hold).expect("the hold file exists");
-    };
-    assert_refused(tokio::join!(execute(daemon.0.clone(), primary(&daemon)), guard_exit).0);
+    // The last wait of a start is for `pg_ctl stop`. It begins by taking the time of the last exit.
+    let mut start = pin!(execute(daemon.0.clone(), primary(&daemon)));
+    poll_fn(|waker| {
+        daemon.0.seen.borrow_mut().server.died_at = Some(Instant::now());
+        assert!(start.as_mut().poll(waker).is_pending());
+        let is_waiting = daemon.0.seen.borrow().server.died_at.is_none();
+        if is_waiting { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+    kill_guard(&daemon).await;
+    assert_refused(start.await);
 
     execute_ok(&mut daemon, standby()).await;
     execute_ok(&mut daemon, Operation::ArmGuard { epoch }).await;
-    // A promotion runs no pg_controldata. One poll takes it past the first guard check.
+    // One poll takes a promotion past the first guard check.
     let mut promotion = pin!(execute(daemon.0.clone(), Operation::Promote { timeline: 0 }));
     assert!(promotion.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
     kill_guard(&daemon).await;
     assert_refused(promotion.await);
     execute_ok(&mut daemon, stop(StopMode::Immediate)).await;
-}
-
-/// Makes every read of the control file block while the file at the returned path exists.
-fn block_control_reads(daemon: &RealNode, fixture: &Fixture) -> PathBuf {
-    let hold = fixture.dir.path().join("hold");
-    let slow = fixture.dir.path().join("slow");
-    let fast = daemon.0.server().expect("the node has a server").bin_dir;
-    std::fs::create_dir(&slow).expect("mkdir");
-    for program in std::fs::read_dir(&fast).expect("the binary directory exists").flatten() {
-        if program.file_name() != "pg_controldata" {
-            symlink(program.path(), slow.join(program.file_name())).expect("linked");
-        }
-    }
-    let program = slow.join("pg_controldata");
-    let text = format!(
-        "#!/bin/sh\nwhile test -e {}; do sleep 0.05; done\nexec {}/pg_controldata \"$@\"\n",
-        hold.display(),
-        fast.display()
-    );
-    std::fs::write(&program, text).expect("written");
-    std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("chmod");
-    daemon.0.server.borrow_mut().as_mut().expect("the node has a server").bin_dir = slow;
-    hold
 }
 
 /// The thread of a canceled return to standby keeps running briefly. It could give the next primary
