@@ -121,10 +121,12 @@ impl RunningStep {
     }
 }
 
-/// Returns the report of the newest step that is running.
+/// Returns the report of the newest step that is running. A shutdown takes precedence, because a
+/// start that has begun later only waits for it.
 pub fn current() -> Option<StepReport> {
-    let newest = lock(&STEPS).iter().rev().find_map(Weak::upgrade)?;
-    Some(lock(&newest).report(clock::now()))
+    let running: Vec<_> = lock(&STEPS).iter().filter_map(Weak::upgrade).collect();
+    let reports = running.iter().map(|step| lock(step).report(clock::now()));
+    reports.max_by_key(|report| report.step == Step::Shutdown)
 }
 
 /// Returns the time in ms since the step of an operation last made progress, if one ever has.

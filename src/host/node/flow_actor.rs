@@ -348,16 +348,16 @@ impl FlowActor {
         ctx: &mut Context<Self>,
     ) {
         self.view.until = Some(clock::now() + after);
-        let wake =
-            ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
-                match postponement(actor.frame.machine(), (delay, limit), progress::idle_ms()) {
-                    Some(after) => {
-                        actor.wake((visit, delay), (limit, after), ctx);
-                        actor.context.publish_machine((actor.number, actor.view.clone()));
-                    }
-                    None => actor.answer(Answer::Elapsed { visit, delay }, ctx),
+        let wake = ctx.run_later(Duration::from_millis(after), move |actor, ctx| {
+            let (idle_ms, step) = (progress::idle_ms(), progress::current());
+            match postponement(actor.frame.machine(), (delay, limit), idle_ms, step) {
+                Some(after) => {
+                    actor.wake((visit, delay), (limit, after), ctx);
+                    actor.context.publish_machine((actor.number, actor.view.clone()));
                 }
-            });
+                None => actor.answer(Answer::Elapsed { visit, delay }, ctx),
+            }
+        });
         self.work.push(wake);
     }
 

@@ -182,6 +182,12 @@ impl StepReport {
         self.is_long() && self.idle_s < self.elapsed_s.min(STANDSTILL_SHOWN_S)
     }
 
+    /// Returns true for a long shutdown that makes progress. `primary_start_timeout` does not count
+    /// that time, also if a start is already waiting for the shutdown.
+    pub fn is_progressing_shutdown(self) -> bool {
+        self.step == Step::Shutdown && self.is_progressing()
+    }
+
     pub fn percent(&self) -> Option<u64> {
         let Share { done, total } = self.share?;
         let percent = (u128::from(done.min(total)) * 100).checked_div(total.into())?;

@@ -83,9 +83,10 @@ impl FlowDriver<'_> {
     pub(crate) fn wake(&mut self, serial: u64, visit: u64, delay: usize) {
         let advanced_at = self.host.daemon.as_ref().and_then(|daemon| daemon.advanced_at);
         let idle_ms = advanced_at.map(|at| self.ctx.now.saturating_sub(at));
+        let step = self.ctx.long_step(self.host.at).map(|step| step.report(self.ctx.now));
         let postponed = self.host.flow(serial).and_then(|flow| {
             let work = flow.work.as_ref().filter(|work| work.visit == visit)?;
-            postponement(flow.frame.machine(), (delay, work.timeout_ms), idle_ms)
+            postponement(flow.frame.machine(), (delay, work.timeout_ms), idle_ms, step)
         });
         match postponed {
             Some(after) => self.schedule_wake((serial, visit, delay), after),

@@ -4,7 +4,7 @@
 //! in Patroni. [`super::health`] has the rule for a server that is up.
 use crate::cluster::Millis;
 use crate::cluster::facts::{Facts, Phase};
-use crate::cluster::progress::Step;
+use crate::cluster::progress::{Step, StepReport};
 use crate::postgres::state::PgState;
 
 /// The time since which a server has been out of service.
@@ -21,9 +21,12 @@ pub(crate) struct Downtime {
 
 impl Downtime {
     /// Records a report of this node. The downtime ends only when the server has served for `ttl_ms`,
-    /// so that a crash loop counts as one outage. It does not include a promotion, a rewind or a
-    /// primary's requested restart, however long they take.
+    /// so that a crash loop counts as one outage. It does not include a promotion, a rewind, a
+    /// shutdown that makes progress or a primary's requested restart, however long they take.
     pub(crate) fn observe(&mut self, now: Millis, ttl_ms: Millis, own: &Facts, follows: bool) {
+        if own.step.is_some_and(StepReport::is_progressing_shutdown) {
+            return *self = Downtime::default();
+        }
         let recovers = own.step.is_some_and(|it| it.step == Step::Recovery);
         let should_serve = match own.phase {
             Phase::Leading | Phase::Recovering | Phase::LeadingStandby => true,
@@ -79,6 +82,18 @@ mod tests {
         assert!(
             !is_overdue(cycle(0, Phase::Promoting)) && !is_overdue(cycle(0, Phase::Restarting))
         );
+    }
+
+    /// Promise P9.
+    #[test]
+    fn shutdown_counts_only_if_it_stands_still() {
+        let stopping = |idle_s| {
+            let (share, remaining_s) = (None, None);
+            let step =
+                StepReport { step: Step::Shutdown, elapsed_s: 90, idle_s, share, remaining_s };
+            vec![Facts { phase: Phase::Recovering, step: Some(step), ..Facts::default() }; 60]
+        };
+        assert!(!is_overdue(stopping(0)) && is_overdue(stopping(90)));
     }
 
     /// A wrong password, the connection limit and a slow query all appear as a failed query.

@@ -3,6 +3,7 @@
 //! When such a timeout expires, the driver asks for a [`postponement`] before it tells the flow. An
 //! operation that reports no progress therefore has the timeout as its total limit.
 use crate::cluster::Millis;
+use crate::cluster::progress::StepReport;
 use crate::flow::any::REPLICA_START_MS;
 use crate::flow::restart::Restart;
 use crate::machine::Machine;
@@ -26,16 +27,19 @@ const STANDSTILL_LIMITS: [(&str, &[&str]); 11] = [
 
 /// Returns the time in ms after which an expired delay of `limit_ms` is due again, or `None` if it
 /// is due now. `idle_ms` is the time since an operation of this node last made progress, if any has.
+/// `step` is the long step that this node reports.
 pub fn postponement(
     machine: &dyn AnyMachine,
     (delay, limit_ms): (usize, Millis),
     idle_ms: Option<Millis>,
+    step: Option<StepReport>,
 ) -> Option<Millis> {
     let name = machine.delay_name(delay)?;
     let is_listed =
         |(flow, names): &(&str, &[&str])| *flow == machine.flow() && names.contains(&name);
+    let awaits_shutdown = step.is_some_and(StepReport::is_progressing_shutdown);
     let limits_standstill = STANDSTILL_LIMITS.iter().any(is_listed)
-        || name == "start_timeout" && restarts_replica_without_limit(machine);
+        || name == "start_timeout" && (awaits_shutdown || restarts_replica_without_limit(machine));
     limit_ms.checked_sub(idle_ms?).filter(|left_ms| limits_standstill && *left_ms > 0)
 }
 
@@ -61,7 +65,8 @@ mod tests {
     #[test]
     fn progress_postpones_timeout_unless_operator_set_it() {
         let (machine, _) = Machine::start(Bootstrap::default());
-        let left_ms = |delay: Delay, idle_ms| postponement(&machine, (delay.index(), 600), idle_ms);
+        let left_ms =
+            |delay: Delay, idle_ms| postponement(&machine, (delay.index(), 600), idle_ms, None);
         assert_eq!(left_ms(Delay::StartTimeout, Some(100)), Some(500));
         for idle_ms in [None, Some(600), Some(9_000)] {
             assert_eq!(left_ms(Delay::StartTimeout, idle_ms), None);
@@ -75,7 +80,7 @@ mod tests {
             let (mut machine, _) = Machine::start(Restart::new(start_as, true, limit_ms));
             machine.handle(Input::Done { visit: machine.visit(), report: Report::Done });
             let delay = restart::Delay::StartTimeout.index();
-            postponement(&machine, (delay, limit_ms), Some(0)).is_some()
+            postponement(&machine, (delay, limit_ms), Some(0), None).is_some()
         };
         let standby = || StartAs::Standby { source: None };
         assert!(is_postponed(standby(), REPLICA_START_MS) && !is_postponed(standby(), 9_000));
