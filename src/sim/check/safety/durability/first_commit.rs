@@ -58,6 +58,7 @@ fn ready_replicas(world: &World, host: &Host) -> Vec<usize> {
         || cluster.cutover().is_some()
         || !cluster.removing.is_empty()
         || host.query_fails
+        || !world.network.streams(now)
     {
         return Vec::new();
     }
