@@ -227,7 +227,7 @@ pub fn stop(host: &mut Host, work: &mut Work, mode: StopMode, ctx: &mut Context)
     host.forbid_suspension();
     let (hangs, limits) = (ctx.fails(), stop_limits(host));
     let Some(server) = &mut host.postgres.server else {
-        return Done(shutdown(&host.postgres));
+        return Done(shutdown(host));
     };
     let generation = server.generation;
     if work.generation == Some(generation) {
@@ -335,10 +335,14 @@ pub fn ship_wal() -> Progress {
     Done(Report::Done)
 }
 
-/// Returns the position of the shutdown checkpoint, if there is one.
-fn shutdown(postgres: &Postgres) -> Report {
-    let clean = postgres.cluster().is_some_and(|cluster| cluster.clean);
-    if clean { position(postgres) } else { Report::Done }
+/// Returns the position of the shutdown checkpoint, if this cluster's data has one.
+fn shutdown(host: &Host) -> Report {
+    let clean = host.postgres.cluster().is_some_and(|cluster| cluster.clean);
+    if clean && host.holds_known_cluster() != Some(false) {
+        position(&host.postgres)
+    } else {
+        Report::Done
+    }
 }
 
 fn position(postgres: &Postgres) -> Report {

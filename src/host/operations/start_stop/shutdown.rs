@@ -33,7 +33,8 @@ use surus_pure::problem::Problem;
 
 /// Stops PostgreSQL. A requested stop first runs `before_stop`; if that script fails or hangs, this
 /// is only logged. The shutdown checkpoint is reported after a clean shutdown. In a switchover, an
-/// unclean shutdown reports the last byte of WAL instead.
+/// unclean shutdown reports the last byte of WAL instead. The data of another cluster has no
+/// position, because an election would take it for the end of this cluster's WAL (P2).
 ///
 /// # Errors
 /// Returns an error if a process is still using the data directory, or this cannot be determined.
@@ -83,6 +84,11 @@ pub async fn stop(context: &Rc<NodeContext>, mode: StopMode) -> Result<Report, P
     }
     if policy.occasion == Occasion::DaemonStop {
         Box::pin(pending_wal::report_unarchived(context, &server)).await;
+    }
+    if context.view().cluster.system_identifier().is_some_and(|it| it != stopped.system_identifier)
+        && stopped.timeline != 0
+    {
+        return Ok(Report::Done);
     }
     if !stopped.clean {
         if mode == StopMode::Fast && stopped.by != StoppedBy::Nothing {

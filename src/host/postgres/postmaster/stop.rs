@@ -24,6 +24,7 @@ use surus_pure::problem::{Problem, ResultExt, problem};
 /// A stopped cluster's state from its control file. All fields are defaults if it is unreadable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stopped {
+    pub system_identifier: String,
     /// Timeline of the latest checkpoint, or 0 if the control file is unreadable.
     pub timeline: u32,
     /// LSN of the latest checkpoint. After a clean shutdown of a primary, this is the shutdown
@@ -105,8 +106,9 @@ impl Server {
                 control.or_unknown("check whether the shutdown was clean").unwrap_or_default()
             }
         };
-        let (timeline, checkpoint) = (control.timeline, control.checkpoint);
-        Ok((Stopped { timeline, checkpoint, clean: control.clean(), by }, escalation))
+        let clean = control.clean();
+        let Control { system_identifier, timeline, checkpoint, .. } = control;
+        Ok((Stopped { system_identifier, timeline, checkpoint, clean, by }, escalation))
     }
 
     /// Finds the postmaster, retrying for [`SCAN_TIMEOUT`] while the scan fails. No scan is needed

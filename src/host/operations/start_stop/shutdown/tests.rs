@@ -48,6 +48,18 @@ async fn second_stop_signal_escalates_and_is_reported() {
     assert_eq!(reason, Some("the daemon received a second stop signal"));
 }
 
+/// Promise P2.
+#[actix::test]
+async fn shutdown_checkpoint_of_another_cluster_is_not_reported() {
+    let node = FakeNode::new("");
+    node.install("pg_controldata", &control_data("shut down"));
+    let stopped = stop(&node.context, StopMode::Immediate).await;
+    assert_eq!(stopped, Ok(Report::At { timeline: 1, lsn: Lsn(0x300_0060) }));
+    // The cluster now has a system identifier, and the control file has another one.
+    node.lease(1);
+    assert_eq!(stop(&node.context, StopMode::Immediate).await, Ok(Report::Done));
+}
+
 /// Promise P5.
 #[actix::test]
 async fn shutdown_of_earlier_daemon_is_limited_unless_paused() {

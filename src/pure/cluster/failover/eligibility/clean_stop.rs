@@ -6,6 +6,7 @@
 use super::{EffectivePosition, Election};
 use crate::cluster::facts::Facts;
 use crate::cluster::state::Sync;
+use crate::cluster::state::lease_end::LeaseEnd;
 use crate::config::SynchronousMode;
 
 /// Returns true if a member outside `sync` has all of the leader's WAL, or will receive it before
@@ -25,5 +26,14 @@ pub(super) fn gets_all_wal(
     }
     let end = cluster.lease_end.as_deref();
     let end = end.filter(|it| it.clean && it.epoch == cluster.epoch && it.holder == sync.leader);
-    end.and_then(|it| it.position).is_some_and(|end| end.0 == timeline && end.1 <= position)
+    let end = end.and_then(|it| end_of_wal(election, it));
+    end.is_some_and(|end| end.0 == timeline && end.1 <= position)
+}
+
+/// Returns the position of the shutdown, unless the leader is known to have written more. Its data
+/// directory has then been replaced with an older copy.
+fn end_of_wal(election: &Election, end: &LeaseEnd) -> Option<EffectivePosition> {
+    let observed = end.observed.position.unwrap_or_default().1;
+    // After an immediate shutdown in a switchover, the position is that of the last byte.
+    end.position.filter(|(_, at)| election.optime.max(observed).since(*at) <= 1)
 }

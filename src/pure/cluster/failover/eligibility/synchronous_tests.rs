@@ -266,7 +266,8 @@ fn replica_outside_the_quorum_needs_the_end_of_a_clean_shutdown() {
         c.cluster.lease_end = Some(end.into());
     };
     assert_eligible(|c| stopped(c, |_| ()));
-    let doubts: [fn(&mut LeaseEnd); 4] = [
+    let doubts: [fn(&mut LeaseEnd); 5] = [
+        |end| end.observed.position = end.position.map(|(on, lsn)| (on, Lsn(lsn.0 + 8))),
         |end| end.clean = false,
         |end| end.epoch += 1,
         |end| end.holder = "c".into(),
