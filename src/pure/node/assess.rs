@@ -46,6 +46,8 @@ pub enum Assessment {
     Replaceable,
     /// This node holds the lease, and its data belongs to another cluster or is broken.
     LeaderWithForeignData,
+    /// This node holds the lease but has armed no guard, and another cluster's server is running.
+    LeaderWithForeignServer,
     /// The local data belongs to another cluster or is broken.
     ForeignData,
     /// A guard is armed for a lease that has ended, and no local server can accept writes.
@@ -278,6 +280,8 @@ fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
     let runs = s.local.postmaster_alive;
     let leads = matches!(s.lease, LeaseStatus::Mine { creates: false, .. });
     let foreign = own.holds_foreign_data(s);
+    // With an armed guard, this cluster's primary may still run on a directory that was moved (P1).
+    let is_stranger = s.local.foreign && s.local.armed.is_none();
     Some(match () {
         () if s.stop_is_due() && own.is_foreign(s) => Assessment::UnmanagedAtStop,
         () if own.is_unmanaged(s) => Assessment::Unmanaged,
@@ -285,6 +289,9 @@ fn assess_foreign(own: &Own, s: &Situation) -> Option<Assessment> {
         () if runs && own.is_abandoned_attempt(s) && !leads => Assessment::RunningAttempt,
         () if own.replacement_requested(s) => Assessment::Replaceable,
         () if leads && !runs && foreign => Assessment::LeaderWithForeignData,
+        () if leads && foreign && is_stranger && !s.policy.paused => {
+            Assessment::LeaderWithForeignServer
+        }
         () if foreign => Assessment::ForeignData,
         () => return None,
     })

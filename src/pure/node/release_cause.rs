@@ -7,7 +7,12 @@ use crate::postgres::state::PgState;
 
 /// Returns the state whose failure makes the `node` flow release the lease, while it does so.
 fn failed_in(flows: &Flows) -> Option<State> {
-    flows.node_came_from().filter(|_| flows.node_state() == Some(State::ReleasingLease))
+    match (flows.node_came_from()?, flows.node_state()?) {
+        (from, State::ReleasingLease) | (from @ State::Deciding, State::ReturningLease) => {
+            Some(from)
+        }
+        _ => None,
+    }
 }
 
 /// Returns true if the cause depends on the free disk space, which the host must then check.

@@ -72,6 +72,7 @@ pub fn evaluate_guard(node: &Node, guard: Guard, s: &Situation) -> bool {
         // These guards are evaluated from the assessment above.
         Guard::IsUnmanagedAtStop | Guard::IsUnmanaged | Guard::IsFailedBootstrap => false,
         Guard::AttemptRuns | Guard::IsReplaceable | Guard::LeadsWithForeignData => false,
+        Guard::LeadsWithForeignServer => false,
         Guard::HoldsForeignData | Guard::OnlyGuardIsLeft | Guard::CreatesHere => false,
         Guard::LeaderMustStepDown | Guard::LeadsStandbyCluster => false,
         Guard::LeadsWithoutData | Guard::LeadsAndIsWritable | Guard::LeadsAndWasPrimary => false,
@@ -147,6 +148,7 @@ pub fn assessed_by(guard: Guard) -> Option<Assessment> {
         Guard::AttemptRuns => Assessment::RunningAttempt,
         Guard::IsReplaceable => Assessment::Replaceable,
         Guard::LeadsWithForeignData => Assessment::LeaderWithForeignData,
+        Guard::LeadsWithForeignServer => Assessment::LeaderWithForeignServer,
         Guard::HoldsForeignData => Assessment::ForeignData,
         Guard::OnlyGuardIsLeft => Assessment::LeftOverGuard,
         Guard::CreatesHere => Assessment::Creator,

@@ -202,6 +202,7 @@ fn foreign_data_is_never_used() {
         RunningAttempt,
         Replaceable,
         LeaderWithForeignData,
+        LeaderWithForeignServer,
         ForeignData,
     ];
     each(|own, s, assessment| {
@@ -220,6 +221,7 @@ fn only_holder_is_assessed_as_leader() {
     use Assessment::*;
     let leading = [
         LeaderWithForeignData,
+        LeaderWithForeignServer,
         Creator,
         LeaderToStepDown,
         StandbyLeader,

@@ -273,6 +273,14 @@ fn foreign_data_and_servers_are_left_alone() {
     let foreign = || present("other", true);
     assert_eq!(found(foreign(), |_, _| {}), ForeignData);
     assert_eq!(found(foreign(), |_, s| leads(s, false)), LeaderWithForeignData);
+    for (armed, expected) in [(None, LeaderWithForeignServer), (Some(3), ForeignData)] {
+        let stranger = |_: &mut Inspection, s: &mut Situation| {
+            leads(s, false);
+            runs(s, Some(false));
+            (s.local.foreign, s.local.armed) = (true, armed);
+        };
+        assert_eq!(found(foreign(), stranger), expected);
+    }
     let broken = || DataDirectory::Broken { problem: String::from("cut off") };
     assert_eq!(found(broken(), |_, _| {}), ForeignData);
     assert_eq!(found(broken(), |_, s| s.requests.reinitialize = true), Replaceable);
