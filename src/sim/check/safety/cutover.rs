@@ -82,6 +82,9 @@ pub(crate) fn reserve_has_changed(world: &World) -> Option<String> {
     let (at, kept) =
         world.checks.lineage.reserve.as_ref().filter(|_| world.checks.disks_lost == 0)?;
     let host = &world.hosts[*at];
-    let is_kept = host.postgres.cluster().is_some_and(|it| kept.wal.is_prefix_of(&it.wal));
+    // After an early undo, the reserve may still be moving its upgraded data into place.
+    let moved = host.cutover.upgraded.as_ref().filter(|_| host.cutover.moving.is_some());
+    let data = host.postgres.cluster().or(moved.map(|(_, upgraded)| upgraded));
+    let is_kept = data.is_some_and(|it| kept.wal.is_prefix_of(&it.wal));
     (!is_kept).then(|| format!("the reserve {} no longer has the previous data", host.name))
 }
