@@ -11,6 +11,10 @@ from psycopg2.extensions import parse_dsn
 
 # Unless it is configured, Surus shortens this interval, so that a replica finds a new primary sooner.
 SURUS_DEFAULTS = {"wal_retrieve_retry_interval"}
+# Surus publishes the cluster's record for other sites in this parameter.
+SITE_PARAMETER = "surus.site"
+# With this slot, a replica retains the WAL that the primary has not archived. Patroni must drop it after a return.
+ARCHIVE_SLOT = ("surus_archive", "physical", None, None)
 # Unless TLS is configured, Surus enables it, and each replica verifies its upstream.
 TLS_SETTINGS = {"ssl", "ssl_cert_file", "ssl_key_file"}
 VERIFICATION = re.compile(r"sslmode=verify-ca sslrootcert=\S+/tls/members/\S+ sslcrl=\S+ sslcert=\S+")
@@ -37,7 +41,7 @@ class Baseline:
 
     def may_change(self, name: str) -> bool:
         is_left_over = self.is_primary and STANDBY_SETTINGS.fullmatch(name) is not None
-        return name in SURUS_DEFAULTS | TLS_SETTINGS or is_left_over
+        return name in SURUS_DEFAULTS | TLS_SETTINGS | {SITE_PARAMETER} or is_left_over
 
     def state(self) -> dict[str, Any]:
         node = self.node
@@ -58,6 +62,8 @@ class Baseline:
     def changes(self, manager: str, edited: str) -> list[str]:
         """Describes each change since the baseline, except for that of the parameter `edited`."""
         before, after = self.before, self.state()
+        of_surus = before if manager == "patroni" else after
+        of_surus["slots"] = [slot for slot in of_surus["slots"] if slot != ARCHIVE_SLOT]
         found = [
             (name, f"{name} was {before.get(name)!r} and is {after.get(name)!r}")
             for name in sorted(before.keys() | after.keys())
