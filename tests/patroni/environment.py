@@ -102,8 +102,9 @@ def rewrite(path, raft):
     config['raft'] = raft(config['scope'])
     if 'dcs' in config.get('bootstrap', {}):
         config['bootstrap']['dcs']['primary_suspend_timeout'] = 5
-        # The scenarios begin with asynchronous replication, which is Patroni's default.
+        # The scenarios begin with asynchronous replication, and prefer no site. Those are Patroni's defaults.
         config['bootstrap']['dcs'].setdefault('synchronous_mode', False)
+        config['bootstrap']['dcs'].setdefault('synchronous_cross_site', 'any')
     with open(path, 'w') as file:
         yaml.safe_dump(config, file)
 
