@@ -42,14 +42,17 @@ fn leases() -> [LeaseStatus; 5] {
     ]
 }
 
-fn servers() -> [(bool, Option<bool>); 4] {
-    [(false, None), (true, None), (true, Some(false)), (true, Some(true))]
+fn servers() -> [LocalServer; 5] {
+    let running =
+        |in_recovery| LocalServer { postmaster_alive: true, in_recovery, ..LocalServer::default() };
+    let stranger = LocalServer { foreign: true, ..running(Some(false)) };
+    [LocalServer::default(), running(None), running(Some(false)), running(Some(true)), stranger]
 }
 
 fn situations() -> Vec<Situation> {
     let mut all = vec![];
     for lease in leases() {
-        for (postmaster_alive, in_recovery) in servers() {
+        for server in servers() {
             for bits in 0..32 {
                 let has = |bit: u32| bits & (1 << bit) != 0;
                 let guards = [(None, false), (Some(3), false), (Some(4), true)];
@@ -73,13 +76,7 @@ fn situations() -> Vec<Situation> {
                             restart,
                             ..Requests::default()
                         },
-                        local: LocalServer {
-                            postmaster_alive,
-                            in_recovery,
-                            armed,
-                            guarded,
-                            ..LocalServer::default()
-                        },
+                        local: LocalServer { armed, guarded, ..server.clone() },
                         policy: Policy { paused, ..Policy::default() },
                         ..Situation::default()
                     });
