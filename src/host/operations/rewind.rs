@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::propose::propose;
 use crate::log::warn_once::OrUnknown;
 use crate::node::NodeContext;
-use crate::node::health::monitor;
+use crate::node::health::{monitor, second_primary};
 use crate::node::provision::free_space;
 use crate::node::source;
 use crate::node::standby::repair;
@@ -189,6 +189,9 @@ async fn collision(
         concurrent_writes,
         is_disputed,
     };
+    if let Some(timeline) = observed.written_beside_leader() {
+        second_primary::record(context, timeline).await;
+    }
     let same_wal = match observed.needs_wal() {
         true => other_site::compare_wal(context, server, (source, lineage), timeline).await,
         false => Ok(None),

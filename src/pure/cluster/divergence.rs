@@ -79,6 +79,14 @@ impl Collision<'_> {
         })
     }
 
+    /// Returns the local timeline if this member has written it as a second primary. The member must
+    /// record that: no poll may have seen it, and a start as a standby destroys the evidence.
+    pub fn written_beside_leader(&self) -> Option<u32> {
+        let has_two_writers = self.concurrent_writes.is_some() && self.source_writes;
+        let is_of_one_cluster = self.source.is_some() && !self.in_standby_cluster;
+        (has_two_writers && is_of_one_cluster).then_some(self.timeline)
+    }
+
     fn without_wal(&self) -> Option<String> {
         let Collision { timeline, history, end, lineage, source, .. } = *self;
         let found = timeline_collision(timeline, history, lineage);

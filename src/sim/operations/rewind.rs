@@ -62,7 +62,12 @@ pub fn check_divergence(world: &mut World, at: usize, source: &Source) -> Progre
     }
     let local =
         LocalWal { timeline: ours.wal.timeline(), history: Some(mine), end: ours.last_run() };
-    let collision = conflicting_history(world, at, from, &lineage, false);
+    let (collision, beside_on) = compare(world, at, from, &lineage, false).unwrap_or_default();
+    if let Some(timeline) = beside_on {
+        let copy = ours.copy;
+        world.hosts[at].disk.beside = Some((copy, timeline));
+    }
+    let host = &world.hosts[at];
     let is_conflicting = collision.is_some();
     let (report, leader) = (report_of(host, Some(&source.member)), report_of(host, None));
     let counterpart = match from {
@@ -122,6 +127,17 @@ pub(super) fn conflicting_history(
     theirs: &Lineage,
     is_rewinding: bool,
 ) -> Option<String> {
+    compare(world, at, from, theirs, is_rewinding)?.0
+}
+
+/// Returns that conflict, and the timeline that this node has written as a second primary.
+fn compare(
+    world: &World,
+    at: usize,
+    from: usize,
+    theirs: &Lineage,
+    is_rewinding: bool,
+) -> Option<(Option<String>, Option<u32>)> {
     let host = &world.hosts[at];
     let ours = host.postgres.cluster()?;
     let (timeline, way) = (ours.wal.timeline(), ours.wal.history());
@@ -145,7 +161,8 @@ pub(super) fn conflicting_history(
         is_disputed: is_rewinding && daemon.contradictions.disputes(ours.copy, timeline),
     };
     let compared = copy_of(world, from).filter(|_| observed.needs_wal());
-    observed.verdict(&Ok(compared.map(|theirs| !has_other_wal(ours, &theirs)))).evidence()
+    let verdict = observed.verdict(&Ok(compared.map(|theirs| !has_other_wal(ours, &theirs))));
+    Some((verdict.evidence(), observed.written_beside_leader()))
 }
 
 /// Returns true if the first record of the local timeline differs from the record that the source

@@ -12,7 +12,13 @@ use surus_pure::problem::Problem;
 
 /// Records that the local PostgreSQL accepts writes without a lease. Call this after each poll.
 pub async fn record_writes(context: &NodeContext) {
-    let Some(timeline) = unleased_write_timeline(context) else { return };
+    if let Some(timeline) = unleased_write_timeline(context) {
+        record(context, timeline).await;
+    }
+}
+
+/// Records that the local data was a second primary on `timeline`.
+pub(crate) async fn record(context: &NodeContext, timeline: u32) {
     let copy = context.seen.borrow().local_copy.id;
     let recorded = async { context.server()?.record_second_primary(timeline).await };
     match recorded.await {
