@@ -82,9 +82,22 @@ impl StopPreparation {
         self.slots.observe(observation);
         self.clients.review(s, state, observation, is_hurried);
         let purpose = purpose(s, is_primary(state)).filter(|_| s.local.postmaster_alive);
-        let (hand_over, clients) = (s.hand_over.clone(), self.clients.decision());
+        let (hand_over, clients) = (self.hand_over_to_record(s), self.clients.decision());
         let request = Request { purpose, hand_over, clients };
         Cue { request, node: activity(state), is_in_service }
+    }
+
+    /// Under load, the best candidate changes with every report. Each change would be a journal
+    /// record (P12), so the flow keeps its first candidate until the checkpoint has ended.
+    fn hand_over_to_record(&self, s: &Situation) -> Option<HandOver> {
+        let current = s.hand_over.as_ref()?;
+        let is_kept = |it: &&HandOver| {
+            self.state() == State::Checkpointing
+                && it.request == current.request
+                && it.candidate.is_some()
+        };
+        let accepted = self.request().and_then(|it| it.hand_over.as_ref());
+        Some(accepted.filter(is_kept).unwrap_or(current).clone())
     }
 
     fn deliver(&mut self, event: Event, journal: &mut dyn AnyJournal) -> io::Result<()> {
