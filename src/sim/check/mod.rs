@@ -101,6 +101,8 @@ pub struct Checks {
     pub disks_lost: u64,
     /// Number of operator mistakes that lose acknowledged commits.
     pub mistakes: u64,
+    /// Whether the operator has promoted a standby without Surus.
+    pub has_manual_promotion: bool,
     /// Pairs of a manually promoted primary and a node that could report it but does not, each with
     /// the time in ms since which that has been so.
     pub unnamed: BTreeMap<(usize, usize), Millis>,

@@ -5,6 +5,7 @@ use super::hosts::may_lose_state;
 use super::resume::must_lead_first;
 use crate::driver::consensus::propose;
 use crate::driver::situation::wall_clock;
+use crate::driver::supervision;
 use crate::engine::context::Context;
 use crate::engine::event::{Event, HostEvent};
 use crate::engine::world::{World, newest};
@@ -131,6 +132,7 @@ pub fn promote_manually(world: &mut World, target: usize) {
     ctx.log(at, "the operator promotes PostgreSQL manually");
     let takes = ctx.rng.between(50, 900);
     ctx.on_host(at, takes, HostEvent::PgPromoted { generation });
+    world.checks.has_manual_promotion = true;
 }
 
 /// Resumes the cluster and checks shortly afterwards whether that succeeded. Resuming explicitly
@@ -226,11 +228,28 @@ pub fn check(world: &mut World) {
         host.postgres.move_aside();
     }
     give_up_timeline(world);
+    if world.checks.has_manual_promotion && world.leader().is_some() {
+        discard_protected_wal(world);
+    }
     if world.checks.disks_lost > 0 || world.checks.mistakes > 0 {
         fail_over(world);
     }
     if world.checks.mistakes > 0 && !world.ctx.plan.has_peer() {
         promote_cluster(world);
+    }
+}
+
+/// Reinitializes the standbys that protect WAL which the leader lacks. A manually promoted server
+/// may have archived such WAL under the leader's timeline ID, and only the operator may discard it.
+fn discard_protected_wal(world: &mut World) {
+    for at in 0..world.hosts.len() {
+        let protects =
+            supervision::inspect(&world.hosts[at], |it, node| it.restrictions(node).protects_wal);
+        if protects == Some(true) {
+            world.ctx.log(at, "the operator reinitializes the standby that protects its WAL");
+            world.checks.reinitialized.insert(at);
+            request(world, at, |requests| requests.reinitialize = true);
+        }
     }
 }
 
