@@ -28,6 +28,9 @@ const EXTENDED_RUN_ONE_IN: u64 = 8;
 const EXTENDED_RUN_MS: Millis = 45_000;
 /// The interval between two restores from an archive that is still incomplete, in ms.
 const ARCHIVE_CHECK_MS: Millis = 1_000;
+/// The number of events after which a run that has not recovered fails. Pending work postpones the
+/// limit of time, so the run could otherwise continue forever.
+const EVENTS_MAX: u64 = 20_000_000;
 /// The number of log lines in a failure report.
 const LINES: usize = 60;
 
@@ -200,6 +203,10 @@ fn run_to_completion(world: &mut World, watch: Watch) -> Result<Millis, Violatio
         < calm_since(world).max(world.ctx.plan.expects_until).saturating_add(RECOVERY_MS_MAX)
     {
         let is_done = step(world)?;
+        if world.ctx.events() > EVENTS_MAX {
+            let what = format!("the cluster has not settled after {EVENTS_MAX} events");
+            return Err(Violation { promise: "P5", what });
+        }
         let is_busy = !world.ctx.long_steps.running.is_empty() || second_site::is_pending(world);
         if !world.is_healthy() || is_busy {
             healthy_since = None;
