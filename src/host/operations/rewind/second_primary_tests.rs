@@ -32,12 +32,13 @@ async fn only_concurrent_writer_on_same_timeline_collides() {
     };
     assert!(!differs(false, 1).await, "the data is a copy of the stopped leader");
     server.assign_copy_id().await.expect("a copy ID is assigned");
-    assert!(differs(false, 1).await);
     assert!(!differs(true, 1).await, "the source streams what this node wrote");
     assert!(!differs(false, 2).await, "the source has been promoted since");
     write("standby.signal");
     assert!(!differs(false, 1).await, "the first start of such a copy failed");
-    server.record_second_primary(1).await.expect("noted");
+    std::fs::remove_file(server.data_dir.join("standby.signal")).expect("removed");
+    assert!(differs(false, 1).await);
+    write("standby.signal");
     assert!(differs(false, 1).await, "the node was a second primary and is a standby again");
 }
 
