@@ -338,7 +338,7 @@ fn break_pg1(fault: &str, node: &mut Node) {
 fn arbiter_chooses_pg1(node: &Node, request: &FailoverRequest) -> bool {
     let mut cluster = node.view.cluster.clone();
     (cluster.lease, cluster.failover_in_force) = (None, true);
-    let (epoch, position) = (cluster.epoch, Some((1, Lsn(1))));
+    let (epoch, position) = (cluster.epoch, Some((1, LEADER_LSN)));
     let end =
         LeaseEnd { epoch, holder: "pg0".into(), position, clean: true, ..LeaseEnd::default() };
     cluster.lease_end = Some(end.into());
