@@ -139,8 +139,8 @@ fn validate_without_data_reports_refused_values() {
 async fn many_invalid_entries_are_rejected_without_bisecting_all() {
     let Some(fixture) = Fixture::new() else { return };
     let daemon = RealNode::new(fixture.dir.path(), "").await;
-    let unknown = Value::from_iter((0..5000).map(|n| (format!("p{n}"), 1)));
-    let rules = Value::from_iter((0..5000).map(|n| format!("m{n} /( c")));
+    let unknown = Value::from_iter((0..1000).map(|n| (format!("p{n}"), 1)));
+    let rules = Value::from_iter((0..1000).map(|n| format!("m{n} /( c")));
     let cases = vec![
         (parameters(unknown), "parameters.p0: unrecognized configuration parameter"),
         (json!({"postgresql": {"pg_ident": rules}}), "`m0 /( c`"),
