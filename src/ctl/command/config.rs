@@ -73,8 +73,8 @@ pub fn edit(client: &Client, task: &EditConfig) -> Outcome {
     Ok(())
 }
 
-/// Replaces the configuration with `after`, provided that it is still `before`. The version alone
-/// does not tell, because it also changes when the cluster chooses other defaults.
+/// Replaces the configuration with `after`, provided that it is still `before`. The version also
+/// changes when the cluster chooses other defaults, so a conflict is confirmed by the contents.
 fn replace(
     client: &Client,
     scope: &str,
