@@ -288,6 +288,10 @@ impl StandbyWait {
         if self.run.begins(Some(own)) {
             self.times = Some((now + POSTPONE_MS, now + POLL_MS));
         }
+        if let Some((until, poll_at)) = &mut self.times {
+            // No standby can connect while this host stands still, so that time does not count.
+            *until += now.saturating_sub(*poll_at + POLL_MS);
+        }
         let leads = cluster.leader() == Some(&*own.name) && !own.rejects_writes();
         let is_off = dynamic.synchronous_mode == SynchronousMode::Off;
         self.times.take_if(|(until, _)| now >= *until || !leads || is_off);

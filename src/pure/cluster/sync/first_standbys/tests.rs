@@ -153,9 +153,12 @@ fn removal_of_an_expected_replica_is_postponed_for_a_limited_time() {
             wait.review(&mut step, (&own, id), (&cluster, &dynamic), others, now);
             step.is_some()
         };
-        assert!(!is_due(&[&b, &c], 0) && !is_due(&[&b, &c], POSTPONE_MS - 1));
+        assert!(!is_due(&[&b, &c], 0));
         assert!(is_due(&[], 1), "the replicas' hosts are lost");
-        assert!(is_due(&[&b, &c], POSTPONE_MS));
+        // The host stands still, and only the first two intervals of that time count.
+        let (resumed, end) = (60_000, 60_000 + POSTPONE_MS - 2 * POLL_MS);
+        assert!((resumed..end).all(|now| !is_due(&[&b, &c], now)));
+        assert!(is_due(&[&b, &c], end));
     }
 }
 
