@@ -42,6 +42,10 @@ pub(crate) fn maintain(host: &mut Host, ctx: &mut Context) {
         _ => return,
     };
     let (is_accepted, length) = (can_archive(ctx), host.postgres.flushed());
+    if role == Role::Primary {
+        // PostgreSQL creates a segment's `.ready` file before it reports a later position.
+        files.collect_segments(cluster, length, ctx.now);
+    }
     let archive = ctx.archives.own_mut(cluster.system_identifier);
     let directory = list(files, (cluster, length), archive, role);
     match role {
