@@ -77,8 +77,10 @@ pub(crate) fn missing(world: &World) -> Option<String> {
 /// Reports a stage of a role swap that does not end although all faults have ended.
 pub(crate) fn overdue(world: &World) -> Option<String> {
     let ctx = &world.ctx;
-    let since =
-        ctx.faulted_at.max(ctx.long_steps.busy_at).max(world.remote.handover.stage_began_at);
+    // Each attempt to resume counts as a fault, and the operator repeats it until the pause ends.
+    let is_paused = world.checks.state.as_ref().is_some_and(|state| state.is_paused());
+    let faulted_at = if is_paused { ctx.story_ends_at() } else { ctx.faulted_at };
+    let since = faulted_at.max(ctx.long_steps.busy_at).max(world.remote.handover.stage_began_at);
     let since = since.max(ctx.plan.expects_until);
     if !ctx.healed || ctx.now < since + RECOVERY_MS_MAX || !is_pending(world) {
         return None;
