@@ -110,6 +110,7 @@ impl ClusterState {
             timeline: self.timeline.max(followed) + 1,
             takes_over_from: self.known_peers().iter().filter(is_source).map(|it| it.id).collect(),
             is_forced,
+            has_begun: false,
         };
         // A rehearsal must be recognized also if its source is not a known site.
         if is_forced && self.safe_defaults.is_some() {
@@ -119,6 +120,16 @@ impl ClusterState {
             peers.promotion = Some(promotion);
         }
         self.dismiss_takeover();
+    }
+
+    /// Takes in the timeline from which a leader was promoted. The standby leader continues to
+    /// replay after the cluster's promotion is recorded, and may reach a later one of its source.
+    pub(crate) fn record_parent_timeline(&mut self, parent: u32) {
+        let promotion = self.peers.as_mut().and_then(|peers| peers.promotion.as_mut());
+        if let Some(promotion) = promotion.filter(|it| !it.has_begun) {
+            promotion.followed = promotion.followed.max(parent);
+            promotion.has_begun = true;
+        }
     }
 
     /// Returns true if a takeover forbids the grant with this `decision`. Only a failover that was

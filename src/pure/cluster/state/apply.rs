@@ -332,6 +332,7 @@ impl ClusterState {
         }
         let is_late = self.timelines.newest().is_some_and(|newest| newest > timeline);
         self.timelines.record(timeline, way);
+        self.record_parent_timeline(row.timeline);
         self.record_loss_from_last_report(&row.timestamp);
         if is_late {
             return Outcome::Done; // another leader has since started a newer timeline

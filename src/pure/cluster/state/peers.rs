@@ -56,6 +56,9 @@ pub struct Promotion {
     /// Whether the operator has ignored the source's writes, as in a rehearsal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_forced: bool,
+    /// Whether a leader has recorded the start of its timeline since, which makes `followed` final.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_begun: bool,
 }
 
 /// Identifies a [`Promotion`] with which another site has taken over from this cluster.

@@ -6,7 +6,11 @@ use crate::cluster::facts::sql::Walsender;
 use crate::cluster::standby_cluster::peer::{NAMED_BY_OPERATOR, PEER_WRITES};
 use crate::cluster::standby_cluster::site_record::{announced, announcement};
 use crate::cluster::state::command::{Command, Outcome};
-use crate::cluster::state::{Decision, Initialize, Lease, Member, PromotionOrder, Purpose, Status};
+use crate::cluster::state::{
+    Decision, HistoryRow, Initialize, Lease, Member, PromotionOrder, Purpose, Status,
+};
+use crate::postgres::wal::lsn::Lsn;
+use crate::postgres::wal::timeline_history::Switch;
 
 /// A cluster with one member, whose address is `sID:5432`.
 #[derive(Clone)]
@@ -90,6 +94,18 @@ impl Site {
         assert_eq!(self.apply(leave), Outcome::Done);
     }
 
+    fn record_timeline(&mut self, timeline: u32) {
+        let way = (1..timeline).map(|timeline| Switch { timeline, at: Lsn(9) }).collect();
+        let row = HistoryRow {
+            timeline: timeline - 1,
+            lsn: Lsn(9),
+            reason: String::new(),
+            timestamp: String::new(),
+            new_leader: "n1".into(),
+        };
+        assert_eq!(self.apply(Command::AddHistory { row, timeline, way }), Outcome::Done);
+    }
+
     fn decision(&self, reason: &str) -> Decision {
         let (epoch, reason) = (self.state.epoch + 1, reason.into());
         Decision { epoch, winner: None, reason, verdicts: Vec::new(), at: String::new() }
@@ -166,6 +182,20 @@ fn record_from_before_own_promotion_is_outdated() {
         a.promote(followed, is_forced);
         assert!(!a.poll(&b));
         assert_eq!(b.poll(&a), !is_forced);
+    }
+}
+
+#[test]
+fn record_of_a_timeline_that_was_reached_during_own_promotion_is_outdated() {
+    // Timeline 2 is that of the other site, unless a leader of this one has begun it.
+    for (own_timelines, is_stopped) in [(3..=3, false), (2..=3, true)] {
+        let (mut a, mut b) = pair();
+        a.demote(&b);
+        b.promote(1, false);
+        a.promote(1, false);
+        own_timelines.for_each(|timeline| a.record_timeline(timeline));
+        assert_eq!(a.poll(&b), is_stopped);
+        assert!(b.poll(&a));
     }
 }
 
