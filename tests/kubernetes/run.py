@@ -199,6 +199,9 @@ def earlier_release():
     maintenance.check_backup_metric(release)
     repairs.create_staging_clone(release)
     repairs.lose_all_volumes(release)
+    # The lost cluster had the mode of the earlier chart, and the new installation has the current default.
+    assert "this cluster differs from it in synchronous_mode" in doctor()
+    release.upgrade(config={"synchronous_mode": "on"})
     check_doctor()
     release.uninstall()
 
