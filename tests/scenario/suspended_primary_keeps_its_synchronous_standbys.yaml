@@ -1,6 +1,6 @@
 scenario: >-
-  A primary is suspended before it has read its standbys' confirmations. When it resumes, it does
-  not take the standbys for stalled.
+  The streams of a suspended primary time out. When it resumes, its commits wait for the standbys
+  to reconnect.
 source: found by the simulator, seed 10000131798
 cluster:
   seed: 10000131798

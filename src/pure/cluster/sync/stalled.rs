@@ -24,7 +24,6 @@ pub struct Confirmations {
     suspected: BTreeMap<String, (Lsn, Millis)>,
     /// The same for all members that are behind, and whether their hosts were found to be lost.
     behind: BTreeMap<String, (Lsn, Millis, bool)>,
-    polled_at: Millis,
 }
 
 impl Confirmations {
@@ -43,11 +42,7 @@ impl Confirmations {
         (reports, lost): (impl Iterator<Item = &'a Facts>, &[RaftId]),
         sql: &mut SqlFacts,
     ) {
-        let Confirmations { suspected: before, behind, polled_at } = std::mem::take(self);
-        self.polled_at = now;
-        // A suspended primary reads no confirmations, so a gap in the polls counts as one interval.
-        let gap_ms = now.saturating_sub(polled_at);
-        let unobserved_ms = if gap_ms > 2 * POLL_MS_MAX { gap_ms - POLL_MS_MAX } else { 0 };
+        let Confirmations { suspected: before, behind } = std::mem::take(self);
         let Some(sync) = &cluster.sync else { return };
         let reports: Vec<&Facts> = reports.collect();
         let report_of = |name: &str| reports.iter().copied().find(|facts| facts.name == name);
@@ -70,7 +65,7 @@ impl Confirmations {
             let has_evidence = has_fault || is_confirmation_lost;
             if Some(position) < best || has_evidence && position < sql.flush_lsn {
                 let known = before.get(&row.application_name).filter(|(at, _)| *at == position);
-                let since = known.map_or(now, |(_, since)| since + unobserved_ms);
+                let since = known.map_or(now, |(_, since)| *since);
                 self.suspected.insert(row.application_name.clone(), (position, since));
                 // The first poll that shows the standby behind can be one interval late. A fault
                 // has already lasted for some time when it is reported.
@@ -106,26 +101,23 @@ mod tests {
     use super::*;
     use crate::cluster::state::{Member, Sync};
 
-    /// Returns true if b, the only standby of a, is marked after regular polls. The last poll shows
-    /// the second position, and the others show the first.
+    /// Returns true if b, the only standby of a, is marked after two polls with these positions.
     fn is_marked(reports: &[Facts], positions: [u64; 2]) -> bool {
         is_marked_after(2 * POLL_MS_MAX, reports, positions)
     }
 
     fn is_marked_after(ms: Millis, reports: &[Facts], positions: [u64; 2]) -> bool {
-        let times = (0..=ms).step_by(POLL_MS_MAX as usize);
-        let polls = times.map(|now| (now, positions[usize::from(now == ms)], false));
-        marks(reports, polls).contains(&true)
+        marks(reports, [(0, positions[0], false), (ms, positions[1], false)]).contains(&true)
     }
 
     /// Returns whether b is marked in each poll, given the poll's time, the position that b has
     /// confirmed, and whether b is lost.
-    fn marks(reports: &[Facts], polls: impl IntoIterator<Item = (Millis, u64, bool)>) -> Vec<bool> {
+    fn marks<const N: usize>(reports: &[Facts], polls: [(Millis, u64, bool); N]) -> [bool; N] {
         let members = [(2, Member { name: "b".into(), ..Member::default() })].into();
         let sync = Some(Sync { leader: "a".into(), ..Sync::default() });
         let cluster = ClusterState { members, sync, ..ClusterState::default() };
         let mut confirmations = Confirmations::default();
-        let is_marked = |(now, position, is_lost): (Millis, u64, bool)| {
+        polls.map(|(now, position, is_lost)| {
             let replication = vec![Walsender {
                 application_name: "b".into(),
                 state: "streaming".into(),
@@ -137,8 +129,7 @@ mod tests {
             let lost = Vec::from_iter(is_lost.then_some(2));
             confirmations.mark(now, 30_000, &cluster, (reports.iter(), &lost), &mut sql);
             sql.replication[0].state == STALLED
-        };
-        polls.into_iter().map(is_marked).collect()
+        })
     }
 
     /// Promise P10.
@@ -165,9 +156,7 @@ mod tests {
         };
         assert!(is_marked_after(30_000, &[has(0, 9)], [5, 5]));
         assert!(!is_marked_after(20_000, &[has(0, 9)], [5, 5]), "the link may only stall");
-        let polls = [(0, 5, false), (60_000, 5, false), (60_010, 5, false)];
-        assert_eq!(marks(&[has(0, 9)], polls), [false; 3], "the primary was suspended");
-        assert!(!is_marked_after(29_000, &[has(0, 9)], [5, 6]), "the link is only slow");
+        assert!(!is_marked_after(30_000, &[has(0, 9)], [5, 6]), "the link is only slow");
         assert!(!is_marked_after(30_000, &[has(0, 5)], [5, 5]), "the primary may be at fault");
         assert!(!is_marked_after(30_000, &[has(1, 9)], [5, 5]), "the WAL is of another timeline");
         let hung = Facts { name: "a".into(), disk_hangs: true, ..Facts::default() };

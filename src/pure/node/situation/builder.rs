@@ -89,7 +89,7 @@ impl SituationBuilder {
 
     /// Returns the situation for a flow that never stops PostgreSQL itself.
     pub fn build(&mut self, inputs: Inputs) -> Built {
-        let Sources { own, copy, cluster, dynamic, now, .. } = inputs.sources;
+        let Sources { own, copy, cluster, dynamic, is_suspended, now, .. } = inputs.sources;
         let members: Vec<&Facts> = inputs.sources.heard.values().copied().collect();
         let silent = inputs.sources.silent.clone();
         let situation = compute(inputs.sources);
@@ -101,7 +101,10 @@ impl SituationBuilder {
         self.keep_inherited_names(&built.situation.lease, &mut due, own, &members, dynamic, now);
         if let Some(own) = members.iter().copied().find(|facts| facts.raft_id == own) {
             let (wait, others) = (&mut self.standby_wait, &inputs.running);
-            if wait.review(&mut due, (own, copy), (cluster, dynamic), others, now) {
+            if is_suspended {
+                // The streams may time out, so a resumed primary waits as a new one does.
+                *wait = StandbyWait::default();
+            } else if wait.review(&mut due, (own, copy), (cluster, dynamic), others, now) {
                 built.inquiries.push(Inquiry::Poll);
             }
             let waits = dynamic.synchronous_mode != SynchronousMode::Off;
