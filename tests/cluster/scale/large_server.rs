@@ -190,12 +190,19 @@ fn large_server_completes_every_long_step() {
     found.extend(planned_faults(&observed, "checkpoint", 0));
 
     // A rewound or copied data directory has never been shut down.
-    let observed = large.event("a failover", 20, |large, primary| {
+    let killed = large.settle();
+    let mut observed = large.event("a failover", 20, |large, primary| {
         large.diverge(primary);
         large.cluster.nodes[primary].kill();
         large.run("UPDATE logged SET updates = updates");
         large.cluster.start(primary);
     });
+    // The kill requires one crash recovery. The server's log shows it only if the member starts as
+    // a standby before it knows the new leader. Otherwise it runs in single-user mode.
+    let starts = &mut observed[killed].unclean_starts;
+    if starts.first().is_some_and(|line| line.contains("last known up")) {
+        starts.remove(0);
+    }
     found.extend(faults(&observed, "rewind", 1));
 
     let observed = large.event("a power failure", 50, |large, _| {
