@@ -57,6 +57,7 @@ jobs:
           - pg19
           - exhaustive-sim
           - exhaustive-disk
+          - exhaustive-archive
           - exhaustive-crash
           - differential
           - busy

@@ -2,9 +2,9 @@
 # shellcheck shell=bash disable=SC2154 # scripts/test sets `target` and `filter`.
 
 readonly PARTS=(
-    lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-crash differential busy large
-    trouble seeds upgrade-0.2.0 upgrade-0.10.0 patroni package backup kubernetes helm xfs btrfs watchdog soak soak-sites
-    mutations builds
+    lint core pg13 pg14 pg15 pg16 pg17 pg18 pg19 exhaustive-sim exhaustive-disk exhaustive-archive exhaustive-crash
+    differential busy large trouble seeds upgrade-0.2.0 upgrade-0.10.0 patroni package backup kubernetes helm xfs btrfs
+    watchdog soak soak-sites mutations builds
 )
 declare -rA RELEASES=([0.2.0]=f9640382 [0.10.0]=e827c5bd)
 results=$target/test-parts
