@@ -102,8 +102,9 @@ impl SituationBuilder {
         if let Some(own) = members.iter().copied().find(|facts| facts.raft_id == own) {
             let (wait, others) = (&mut self.standby_wait, &inputs.running);
             if is_suspended {
-                // The streams may time out, so a resumed primary waits as a new one does.
-                *wait = StandbyWait::default();
+                // The last poll is outdated, and the streams may time out. The set therefore stays
+                // as it is, and the resumed primary waits as a new one does.
+                (due, *wait) = (None, StandbyWait::default());
             } else if wait.review(&mut due, (own, copy), (cluster, dynamic), others, now) {
                 built.inquiries.push(Inquiry::Poll);
             }
