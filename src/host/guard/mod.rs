@@ -4,6 +4,7 @@
 //! calling [`Guard::ensure`] again) before the next HA loop iteration, or else the lease is
 //! released. The guard outlives the daemon, so a daemon that restarts in time finds PostgreSQL
 //! untouched and continues to extend the deadline.
+mod activity;
 pub mod deadline;
 mod exit_signal;
 mod freezer;

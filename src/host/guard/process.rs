@@ -13,6 +13,7 @@ use std::time::Duration;
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Pid, Signal, getpid, kill_process, setpriority_process, setsid};
 
+use super::activity::Activity;
 use super::exit_signal::ExitSignal;
 use super::pidfd::Watched;
 use super::resume_timer::ResumeTimer;
@@ -120,6 +121,7 @@ struct Guard {
     page: Memory,
     exit_signal: ExitSignal,
     scan: Scan,
+    activity: Activity,
     daemon: Watched,
     postmaster: Watched,
     search_at: Millis,
@@ -138,7 +140,17 @@ impl Guard {
         let (daemon, postmaster) = (Watched::default(), Watched::default());
         let exit_signal = ExitSignal::open(&format!("/proc/self/fd/{PIPE_FD}"))?;
         let (suspender, fence) = (Suspender::new(&path[..path_bytes]), None);
-        Ok(Guard { page, exit_signal, scan, daemon, postmaster, search_at: 0, fence, suspender })
+        Ok(Guard {
+            page,
+            exit_signal,
+            scan,
+            activity: Activity::new(),
+            daemon,
+            postmaster,
+            search_at: 0,
+            fence,
+            suspender,
+        })
     }
 
     fn run(&mut self) {
@@ -231,7 +243,8 @@ impl Guard {
             Action::Suspend => {
                 let server =
                     (&self.scan, self.postmaster.as_pid().filter(|_| !self.postmaster.is_gone()));
-                match self.suspender.suspend(&self.page.suspension, server, (grant, now)) {
+                let record = &self.page.suspension;
+                match self.suspender.suspend(record, server, &mut self.activity, (grant, now)) {
                     Ok(pause) => return pause,
                     Err(reason) => reason,
                 }
@@ -264,6 +277,7 @@ impl Guard {
             self.scan.visit_children(pid, |child| _ = kill_process(child, signal));
         };
         self.postmaster.signal(Signal::STOP);
+        self.activity.visit_active(&self.scan, pid, |child| _ = kill_process(child, Signal::STOP));
         signal_children(Signal::STOP);
         // Suspended processes never run again, and the scan kills them with their commands.
         if !self.suspender.is_suspending() {
@@ -288,16 +302,19 @@ impl Guard {
         }
         self.watch_postmaster(now);
         let postmaster = self.postmaster.as_pid().filter(|_| !self.postmaster.is_gone());
-        if postmaster
-            .is_some_and(|it| self.suspender.prepare(&self.page.suspension, &self.scan, it))
-        {
+        let remaining_ms = grant.deadline() - now;
+        let prepare = |postmaster| {
+            self.suspender.prepare(&self.page.suspension, &self.scan, postmaster)
+                || self.activity.prepare(&self.scan, postmaster, remaining_ms)
+        };
+        if postmaster.is_some_and(prepare) {
             return Duration::ZERO; // the preparation has taken some time
         }
         let interval = match self.page.has_resume_timer.load(SeqCst) {
             0 => Duration::from_millis(ARMED_INTERVAL_MS),
             _ => IDLE_INTERVAL,
         };
-        Duration::from_millis(grant.deadline() - now).min(interval)
+        Duration::from_millis(remaining_ms).min(interval)
     }
 
     /// Stops PostgreSQL with an immediate shutdown, then SIGKILL. Suspended processes and those

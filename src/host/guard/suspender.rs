@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
+use super::activity::Activity;
 use super::freezer::{Freezer, Method};
 use super::scan::Scan;
 use super::suspension_record::{State, SuspensionRecord};
@@ -114,6 +115,7 @@ impl Suspender {
         &mut self,
         record: &SuspensionRecord,
         (scan, postmaster): (&Scan, Option<Pid>),
+        activity: &mut Activity,
         (grant, now): (Grant, Millis),
     ) -> Result<Duration, StopReason> {
         let postmaster = postmaster.ok_or(StopReason::ServerExited)?;
@@ -128,7 +130,7 @@ impl Suspender {
         let episode = *self.episode(record, now);
         record.update(&episode);
         // The postmaster rarely stops before the first pass, so a slow pass is not yet a failure.
-        let is_complete = (0..2).any(|_| self.freezer.suspend(scan, postmaster));
+        let is_complete = (0..2).any(|_| self.freezer.suspend(scan, activity, postmaster));
         let suspension = self.suspension.unwrap_or(Suspension { grant, since: now, is_complete });
         self.suspension = Some(Suspension { is_complete, ..suspension });
         if !is_complete {

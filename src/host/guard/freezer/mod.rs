@@ -10,6 +10,7 @@ use rustix::process::Pid;
 
 use self::cgroup::Cgroup;
 use self::ptrace::Tracer;
+use super::activity::Activity;
 use super::scan::Scan;
 use surus_pure::cluster::Millis;
 
@@ -64,10 +65,12 @@ impl Freezer {
 
     /// Suspends the prepared server. Returns true if none of its processes can run any more.
     /// Otherwise call this again, or kill the server.
-    ///
-    /// The guard competes with the running backends for the CPU, so it does not inspect them before
-    /// it attaches. Attaching takes about as long as sending a signal.
-    pub(super) fn suspend(&mut self, scan: &Scan, postmaster: Pid) -> bool {
+    pub(super) fn suspend(
+        &mut self,
+        scan: &Scan,
+        activity: &mut Activity,
+        postmaster: Pid,
+    ) -> bool {
         let cgroup = self.cgroup.as_ref().filter(|_| self.method == Method::Cgroup);
         let tracer = &mut self.tracer;
         let mut hold = |pid| match cgroup {
@@ -77,6 +80,7 @@ impl Freezer {
         if cgroup.is_some_and(|cgroup| !cgroup.set_frozen(true)) || !hold(postmaster) {
             return false;
         }
+        activity.visit_active(scan, postmaster, |pid| _ = hold(pid));
         // Check this before the list is read, so that it has the last child. A child that is forked
         // in a frozen cgroup is frozen as well.
         let mut is_complete = cgroup.is_some() || ptrace::has_finished_forking(scan, postmaster);

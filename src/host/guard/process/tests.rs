@@ -16,6 +16,7 @@ fn guard_of(data: &Path) -> Guard {
         page,
         exit_signal: ExitSignal::default(),
         scan,
+        activity: Activity::new(),
         daemon,
         postmaster,
         search_at: 0,
