@@ -257,7 +257,8 @@ pub(crate) async fn save_for_patroni(context: &NodeContext) {
         return;
     }
     match patroni_dynamic_json::write_patroni_cache(context).await {
-        Ok(()) => context.seen.borrow_mut().versions.saved = current,
+        Ok(true) => context.seen.borrow_mut().versions.saved = current,
+        Ok(false) => {}
         Err(problem) => context
             .warn_once(&format!("could not save the dynamic configuration for Patroni: {problem}")),
     }

@@ -2,28 +2,32 @@
 //! back to Patroni finds the current values. Surus reads the file only for an adoption.
 use crate::node::NodeContext;
 use crate::os::fs::raw_text;
-use crate::os::procfs::blocking;
 use surus_pure::config::dynamic::for_patroni::for_patroni;
 use surus_pure::problem::Problem;
 
 pub use surus_pure::adoption::CACHE;
 
-/// Writes the replicated configuration if the data directory contains a cluster.
+/// Writes the replicated configuration if the data directory contains a cluster. Returns false if
+/// another change of the directory is in progress, which might miss the file when it sets the modes.
 ///
 /// # Errors
 /// Returns an error if the file cannot be written.
-pub async fn write_patroni_cache(context: &NodeContext) -> Result<(), Problem> {
-    let Some(config) = context.view().cluster.config.clone() else { return Ok(()) };
+pub async fn write_patroni_cache(context: &NodeContext) -> Result<bool, Problem> {
+    let Some(config) = context.view().cluster.config.clone() else { return Ok(true) };
     let server = context.server()?;
-    blocking(move || {
+    let held = server.held.clone();
+    if held.is_changing() {
+        return Ok(false);
+    }
+    let write = move || {
         if !server.files().exists(&server.data_dir.join("PG_VERSION"))? {
             return Ok(());
         }
         // Patroni reads only UTF-8, and an adopted setting may have another encoding.
         let bytes = raw_text::encode(&for_patroni(&config).to_string());
         server.files().write_secret(&server.data_dir.join(CACHE), &String::from_utf8_lossy(&bytes))
-    })
-    .await?
+    };
+    held.changing(write).await?.map(|()| true)
 }
 
 #[cfg(test)]
@@ -45,5 +49,22 @@ mod tests {
         std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
         write_patroni_cache(&node.context).await.expect("the file is written");
         assert_eq!(cached().as_deref(), Some("{\"ttl\":30}"));
+    }
+
+    #[actix::test]
+    async fn patroni_cache_is_not_written_during_another_change_of_the_data() {
+        let node = FakeNode::new("");
+        let server = node.context.server().expect("the node has a server");
+        node.update_view(|view| view.cluster.config = Some(json!({"ttl": 30})));
+        std::fs::write(server.data_dir.join("PG_VERSION"), "16").expect("written");
+        let (end, ended) = std::sync::mpsc::channel();
+        let save = async {
+            let is_saved = write_patroni_cache(&node.context).await.expect("no error");
+            end.send(()).expect("the change waits");
+            is_saved
+        };
+        let (_, is_saved) = tokio::join!(server.held.changing(move || ended.recv()), save);
+        assert!(!is_saved && !server.data_dir.join(CACHE).exists());
+        assert!(write_patroni_cache(&node.context).await.expect("the file is written"));
     }
 }

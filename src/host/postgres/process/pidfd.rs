@@ -147,6 +147,11 @@ impl PostmasterTracker {
         Ok(done)
     }
 
+    /// Returns true while a call of [`Self::changing`] would have to wait.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.changing.try_lock().is_err()
+    }
+
     /// Returns true while this daemon runs an archive_command that the archiver must wait for.
     pub(crate) fn is_archiving(&self) -> bool {
         self.archiving.try_lock().is_err()
