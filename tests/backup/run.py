@@ -281,7 +281,8 @@ def main() -> None:
         expire(cluster)
     except Exception:
         for host in filter(Host.init_pid, cluster.members):
-            print(f"\n== Log of {host.name}", host.attempt("sudo journalctl --unit=surus --lines=40").stdout, sep="\n")
+            log = host.attempt("sudo journalctl --unit='surus*' --lines=60").stdout
+            print(f"\n== Log of {host.name}", log, sep="\n")
         raise
     finally:
         if not arguments.keep:
