@@ -1,4 +1,5 @@
 //! `surus pgbackrest`: the backup jobs that systemd starts on every database host.
+mod roll_call;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -14,6 +15,7 @@ use jiff::ZonedDateTime;
 use surus_host::state_files::{LAST_BACKUP, SERVER};
 use surus_pure::api::bodies::cluster::Cluster;
 
+use self::roll_call::RollCall;
 use self::schedule::{Kind, Member};
 pub(crate) use self::tool::Tool;
 use crate::ctl::client::{Client, decode, load_node, local_endpoints, parse};
@@ -48,7 +50,8 @@ pub(crate) fn run(job: &Job, config: &std::path::Path) -> Outcome {
     if matches!(job, Job::IsPrimary) {
         return if observe().map_err(failure)?.is_primary { Ok(()) } else { Err(Stop::Code(1)) };
     }
-    let host = Host { tool: tool?, observe: &observe, last_backup };
+    let data_dir = config.postgresql.map(|it| it.data_dir).unwrap_or_default();
+    let host = Host { tool: tool?, observe: &observe, last_backup, data_dir };
     match job {
         Job::First => host.wait_for_backup(),
         _ => line(&host.daily(&ZonedDateTime::now()).map_err(failure)?),
@@ -78,6 +81,7 @@ struct Host<'a> {
     observe: &'a dyn Fn() -> anyhow::Result<Member>,
     /// The file whose modification time the daemon reports as the time of the last backup.
     last_backup: PathBuf,
+    data_dir: PathBuf,
 }
 
 impl Host<'_> {
@@ -115,7 +119,20 @@ impl Host<'_> {
         if listing.has_backup {
             return Ok(None);
         }
-        let seen = self.tool.announce(system, &member.name)?;
+        let call = RollCall { tool: &self.tool, system, repositories: &listing.repositories };
+        let mut seen = call.members()?;
+        if !listing.has_stanza && !seen.contains(&member.name) {
+            let control = self.data_dir.join("global/pg_control");
+            if !control.try_exists().context("could not check for the data directory")? {
+                return Ok(Some(
+                    "this host's data; if only a backup can provide it, run `pgbackrest \
+                     stanza-create` on the primary"
+                        .into(),
+                ));
+            }
+            call.answer(&member.name, &self.last_backup.with_file_name("roll-call.tmp"))?;
+            seen = call.members()?;
+        }
         if !member.may_back_up() {
             return Ok(Some(
                 "the primary's first backup; if there is one, this host has another repository"

@@ -8,13 +8,13 @@ use super::*;
 
 const SYSTEM: u64 = 17_727_393_264_969_388_160;
 const MONDAY: &str = "2027-01-04T02:00:00+00:00[UTC]";
-/// Answers `info` and `repo-ls` from files, and records every other command.
+/// Answers `info`, `repo-ls` and `help` from files, and records every other command.
 const FAKE: &str = r#"#!/bin/sh
 cd "$(dirname "$0")"
 case "$*" in
     *" info "*) cat info ;;
+    *" help "*) cat help ;;
     *" repo-ls "*) cat hosts ;;
-    *" repo-put "*) ;;
     *) shift; echo "$*" >>calls; [ ! -e broken ] ;;
 esac
 "#;
@@ -73,7 +73,8 @@ impl Fixture {
         let path = |name| self.dir.path().join(name);
         let command = format!("{} --stanza main restore", path("pgbackrest").display());
         let tool = Tool::of_command(&command).expect("the command has a stanza");
-        let result = job(&Host { tool, observe: &observe, last_backup: path("last-backup") });
+        let (last_backup, data_dir) = (path("last-backup"), path("data"));
+        let result = job(&Host { tool, observe: &observe, last_backup, data_dir });
         let calls = fs::read_to_string(path("calls")).unwrap_or_default();
         (result.map_err(|error| format!("{error:#}")), calls.replace(" --no-expire-auto", ""))
     }
@@ -90,6 +91,30 @@ fn stanza_is_created_only_when_every_server_has_written_to_the_repository() {
     let calls = "stanza-create\n--type=full backup\n".to_owned();
     assert_eq!(fixture.run(|host| host.first()), (Ok(None), calls));
     assert!(fixture.dir.path().join("last-backup").exists());
+}
+
+#[test]
+fn host_with_data_writes_its_entry_only_below_the_first_repository() {
+    let replica = Member { name: "pg-2".into(), is_primary: false, ..primary() };
+    let current = "current: /a b\ndefault: /d\n";
+    for (help, base) in [(current, "/a b"), ("current: /\n", ""), ("default: /d\n", "/d")] {
+        let info = json!({"repo": [{"key": 2}, {"key": 4}]});
+        let fixture = Fixture::new(std::slice::from_ref(&replica), &info);
+        let dir = fixture.dir.path();
+        fixture.write("hosts", &json!({}));
+        fs::write(dir.join("help"), help).expect("the file is writable");
+        let (awaited, calls) = fixture.run(|host| host.first());
+        assert!(awaited.is_ok_and(|it| it.is_some_and(|it| it.starts_with("this host's data"))));
+        assert_eq!(calls, "");
+        fs::create_dir_all(dir.join("data/global/pg_control")).expect("the directory is writable");
+        let expected = format!(
+            "stanza-create --no-online --repo2-path={base}/surus-hosts/{SYSTEM}/pg%2D2 \
+             --repo4-path={}/roll-call.tmp/4 --repo4-type=posix --reset-repo4-host ",
+            dir.display()
+        );
+        let calls = fixture.run(|host| host.first()).1;
+        assert!(calls.starts_with(&expected) && calls.lines().count() == 1, "{calls}");
+    }
 }
 
 #[test]

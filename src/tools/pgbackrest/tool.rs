@@ -3,7 +3,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
-use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::Value;
 use surus_pure::config::{Config, command_words};
 
@@ -24,6 +23,8 @@ pub struct Listing {
     pub has_backup: bool,
     /// The Unix time at which the last full backup began.
     pub last_full: Option<i64>,
+    /// The numbers of the configured repositories, in ascending order.
+    pub repositories: Vec<u64>,
 }
 
 impl Tool {
@@ -71,7 +72,7 @@ impl Tool {
     }
 
     /// Runs a command without log messages, and returns its output.
-    fn output(&self, words: &[&str]) -> anyhow::Result<Vec<u8>> {
+    pub(super) fn output(&self, words: &[&str]) -> anyhow::Result<Vec<u8>> {
         let quiet = ["--log-level-console=off", "--log-level-stderr=error", "--log-level-file=off"];
         let output =
             self.command(words).args(quiet).output().context("could not run pgbackrest")?;
@@ -82,7 +83,7 @@ impl Tool {
         Ok(output.stdout)
     }
 
-    fn json(&self, words: &[&str]) -> anyhow::Result<Value> {
+    pub(super) fn json(&self, words: &[&str]) -> anyhow::Result<Value> {
         let output = self.output(&[words, &["--output=json"]].concat())?;
         let invalid = || format!("could not parse the output of pgbackrest {}", words[0]);
         serde_json::from_slice(&output).with_context(invalid)
@@ -107,20 +108,7 @@ impl Tool {
             has_stanza: !own.is_empty(),
             has_backup: !backups.is_empty(),
             last_full: full.filter_map(|backup| backup["timestamp"]["start"].as_i64()).max(),
+            repositories: list("repo").filter_map(|repo| repo["key"].as_u64()).collect(),
         })
-    }
-
-    /// Records in the repository that the member `name` can write to it. Returns all members of the
-    /// cluster that have done so. `repo-put` is the only command that works for every kind of storage.
-    pub(super) fn announce(&self, system: &str, name: &str) -> anyhow::Result<Vec<String>> {
-        let directory = format!("surus-hosts/{system}");
-        let file = utf8_percent_encode(name, NON_ALPHANUMERIC).to_string();
-        let mut listed = self.json(&["repo-ls", &directory])?;
-        if listed[&file].is_null() {
-            self.output(&["repo-put", &format!("{directory}/{file}")])?;
-            listed = self.json(&["repo-ls", &directory])?;
-        }
-        let files = listed.as_object().into_iter().flatten();
-        Ok(files.map(|(file, _)| percent_decode_str(file).decode_utf8_lossy().into()).collect())
     }
 }
