@@ -8,6 +8,7 @@ use crate::harness::node::Node;
 
 const ENCRYPTED_STREAMS: &str =
     "SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) WHERE ssl";
+const END_STREAMS: &str = "SELECT pg_terminate_backend(pid)::text FROM pg_stat_replication";
 
 fn verifies(node: &Node) -> bool {
     node.sql("SHOW primary_conninfo").is_some_and(|text| text.contains("sslmode=verify-ca"))
@@ -17,7 +18,7 @@ fn verifies(node: &Node) -> bool {
 fn reconnect(cluster: &Cluster, primary: usize) {
     let node = &cluster.nodes[primary];
     let now = node.sql("SELECT now()::text").expect("the primary responds");
-    node.column("SELECT pg_terminate_backend(pid)::text FROM pg_stat_replication").expect("ended");
+    node.column(END_STREAMS).expect("ended");
     let query = format!("{ENCRYPTED_STREAMS} AND backend_start > '{now}'");
     wait_until("two encrypted streams", 60, || node.sql(&query).as_deref() == Some("2"));
 }
@@ -57,6 +58,12 @@ fn replication_stays_verified_when_certificate_and_rules_change() {
     let rules = "postgresql.pg_hba=['host all,replication all all scram-sha-256']";
     let off = ["edit-config", "-p", "ssl=off", "-s", rules, "--force"];
     assert_eq!(cluster.ctl(primary, &off).0, 0);
+    wait_until("the end of TLS and of its verification", 60, || {
+        let is_off = node.sql("SHOW ssl").as_deref() == Some("off");
+        is_off && !replicas.iter().any(|k| verifies(&cluster.nodes[*k]))
+    });
+    // A replica that has reconnected before the primary's reload keeps its encrypted connection.
+    node.column(END_STREAMS).expect("ended");
     wait_until("streams without TLS", 60, || {
         let is_plain = node.sql(ENCRYPTED_STREAMS).as_deref() == Some("0");
         is_plain && cluster.streaming_from(primary).len() == 2
