@@ -13,6 +13,7 @@ use super::fixture::{
 use super::isolation::{self, Observer};
 use crate::harness::cluster::{Cluster, Spec, bin_dir, major_version, wait_until};
 use crate::harness::process;
+use crate::harness::writers::Writers;
 use crate::provision::origin::{as_postgres, is_installed};
 
 const QUICK: [&str; 3] = ["--drain", "0", "--force"];
@@ -79,7 +80,7 @@ fn assert_reserve_is_readable_but_never_primary(cluster: &Cluster, reserve: usiz
 fn dropped_table_is_recovered_and_undone(tool: Tool) {
     let Some((cluster, old, observer)) = start_observed(tool) else { return };
     let daemons: Vec<i32> = cluster.nodes.iter().map(|node| node.daemon()).collect();
-    let (writers, since) = (cluster.writers(), Instant::now());
+    let (writers, since) = (Writers::with_long_timeout(&cluster.addresses()), Instant::now());
     wait_until("commits", 30, || writers.acked_since(since) > 5);
     let before = writers.acked();
     let time = cluster.nodes[old].sql("SELECT clock_timestamp()::text").expect("the time");
@@ -90,7 +91,8 @@ fn dropped_table_is_recovered_and_undone(tool: Tool) {
     let new = restoring_member(&cluster, old);
     assert_eq!(query_restored(&cluster, old, "SELECT count(*) FROM kept"), "20000");
     assert_eq!(cluster.nodes[new].sql("SELECT 'reachable'"), None);
-    assert!(writers.failures(old, since).is_empty(), "no writer sees an error before the switch");
+    let failures = writers.failures(old, since);
+    assert!(failures.is_empty(), "a writer saw an error before the switch: {failures:?}");
     assert!(ctl(&cluster, old, 0, &["list"]).contains("surus ctl restore --switch"));
     assert!(restore(&cluster, old, 0, &["--to-time", &time]).contains("already in progress"));
     let all = writers.stop().acked();
