@@ -26,8 +26,9 @@ impl RollCall<'_> {
         Ok(files.map(|(file, _)| percent_decode_str(file).decode_utf8_lossy().into()).collect())
     }
 
-    /// Writes the entry of the member `name`, which must have data. The directory `scratch` stands
-    /// in for the other repositories, because `stanza-create` writes to all of them.
+    /// Records that this host can write to the repository. pgBackRest needs the local `pg_control`
+    /// file for this. `stanza-create` writes to every repository, so all repositories except the
+    /// first are redirected to a temporary directory.
     pub(super) fn answer(&self, name: &str, scratch: &Path) -> anyhow::Result<()> {
         let (first, others) = self.repositories.split_first().unwrap_or((&1, &[]));
         let (base, entry) = (self.first_path(others)?, utf8_percent_encode(name, NON_ALPHANUMERIC));
@@ -46,8 +47,8 @@ impl RollCall<'_> {
         format!("surus-hosts/{}", self.system)
     }
 
-    /// Returns the path of the first repository. `help` shows the first path that is set, so those
-    /// of the `others` are reset.
+    /// Returns the path of the first repository. `pgbackrest help` would show another repository's
+    /// path if the first one has the default, so the command resets all other paths.
     fn first_path(&self, others: &[u64]) -> anyhow::Result<String> {
         let resets = Vec::from_iter(others.iter().map(|key| format!("--reset-repo{key}-path")));
         let help = self.run(&["help", "repo-ls", "repo-path"], &resets)?;
