@@ -403,6 +403,7 @@ pub(crate) async fn require_standby_at_start(
         name: &view.own_name,
         copy: context.seen.borrow().local_copy.id,
         sql: &SqlFacts { timeline, ..SqlFacts::default() },
+        is_starting: false,
         cluster: &view.cluster,
         dynamic,
         others: &context.reports(&view).running(view.raft.disconnected()),

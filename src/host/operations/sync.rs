@@ -22,6 +22,7 @@ use surus_pure::cluster::sync::{
 };
 use surus_pure::config::SynchronousMode;
 use surus_pure::operation::Report;
+use surus_pure::postgres::state::PgState;
 use surus_pure::problem::Problem;
 
 /// Begins with Patroni's message, which alerts match.
@@ -91,7 +92,8 @@ pub(super) async fn name_first_standbys(
     Ok(())
 }
 
-/// Calls `decide` with the last poll of the local server. Without a poll, no replica is expected.
+/// Calls `decide` with the last poll of the local server. If a running server cannot be polled, no
+/// replica is expected, because nothing would end the wait for one that stays away.
 fn as_new_primary<T>(context: &NodeContext, decide: impl FnOnce(NewPrimary) -> T) -> T {
     let (view, dynamic) = (context.view(), context.dynamic());
     let (sql, copy) = {
@@ -102,9 +104,10 @@ fn as_new_primary<T>(context: &NodeContext, decide: impl FnOnce(NewPrimary) -> T
     let is_overridden =
         |sql: &SqlFacts| dynamic.has_default_mode && sql.has_own_standby_names == Some(true);
     let mut others = context.reports(&view).running(view.raft.disconnected());
-    others.retain(|_| sql.as_ref().is_some_and(|sql| !is_overridden(sql)));
+    let is_starting = sql.is_none() && context.pg_state() == PgState::Starting;
+    others.retain(|_| sql.as_ref().map_or(is_starting, |sql| !is_overridden(sql)));
     let (name, cluster, sql) = (&view.own_name, &view.cluster, &sql.unwrap_or_default());
-    decide(NewPrimary { name, copy, sql, cluster, dynamic: &dynamic, others: &others })
+    decide(NewPrimary { name, copy, sql, is_starting, cluster, dynamic: &dynamic, others: &others })
 }
 
 /// Writes the setting of a standby, and polls it. Returns false if the placeholder has replaced the
@@ -120,6 +123,10 @@ async fn apply_before_promotion(
         server.reload_with(&config_files::files(context, server, Some(&upstream)).await?).await
     };
     write(&first.value).await?;
+    if first.value == STRICT_PLACEHOLDER && !first.is_binding {
+        // Nothing relies on this value, and a starting server could not confirm it.
+        return Ok(false);
+    }
     let show = async {
         let shown = server.await_setting(SETTING, &first.value, APPLY_TIMEOUT).await;
         monitor::poll(context, 0).await;

@@ -102,7 +102,7 @@ fn declined(host: &Host, ctx: &Context) -> Option<String> {
     has_declined(at, ttl_ms, host.local(ctx)).then(|| at.to_string())
 }
 
-fn state(postgres: &Postgres) -> (PgState, Role) {
+pub fn state(postgres: &Postgres) -> (PgState, Role) {
     match &postgres.server {
         None => (PgState::Stopped, Role::Uninitialized),
         Some(s) if s.stopping || s.smart_shutdown.is_some() => (PgState::Stopping, Role::Replica),

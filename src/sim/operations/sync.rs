@@ -17,6 +17,7 @@ use surus_pure::cluster::sync::{
 };
 use surus_pure::consensus::io::Input;
 use surus_pure::operation::Report;
+use surus_pure::postgres::state::PgState;
 
 /// The interval between checks of whether commits wait, in ms.
 pub(super) const POLL_MS: u64 = 20;
@@ -64,9 +65,18 @@ fn as_new_primary<T>(
 ) -> Option<T> {
     let (core, copy) = (&host.daemon.as_ref()?.core, host.postgres.cluster()?.copy);
     let mut others = core.reports(host.local(ctx)).running(core.disconnected());
-    others.retain(|_| sql.is_some());
+    let is_starting = sql.is_none() && facts::state(&host.postgres).0 == PgState::Starting;
+    others.retain(|_| sql.is_some() || is_starting);
     let (cluster, dynamic, sql) = (core.cluster(), core.dynamic(), &sql.unwrap_or_default());
-    decide(NewPrimary { name: &host.name, copy, sql, cluster, dynamic, others: &others })
+    decide(NewPrimary {
+        name: &host.name,
+        copy,
+        sql,
+        is_starting,
+        cluster,
+        dynamic,
+        others: &others,
+    })
 }
 
 /// Makes a primary that is about to start wait for its expected standbys, unless it names some.

@@ -1,8 +1,12 @@
 //! Tests how long commits wait for a standby that is lost or has not connected yet.
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::json;
+use surus_pure::cluster::sync::STRICT_PLACEHOLDER;
 
 use super::sync::in_role;
 use crate::harness::cluster::{Cluster, Spec, wait_until};
@@ -101,6 +105,52 @@ fn new_primary_is_replaced_without_loss_directly_after_a_switchover() {
             (0..servers).all(|k| zeroes(k).as_deref() == Some("on"))
         });
     }
+}
+
+/// Returns a shell command that creates `gate`.reached, and then waits while `gate` exists.
+fn wait_at(gate: &Path) -> String {
+    let gate = gate.display();
+    format!("sh -c 'touch {gate}.reached; while [ -e {gate} ]; do sleep 0.05; done'")
+}
+
+/// The candidate crashes during pre_promote, and its recovery lasts until the promotion has been
+/// requested. Promise P2.
+#[test]
+fn first_commits_wait_after_the_promotion_of_a_starting_standby() {
+    let gates = tempfile::tempdir().expect("a temporary directory");
+    std::fs::set_permissions(gates.path(), Permissions::from_mode(0o777)).expect("chmod");
+    let [script, recovery] = ["script", "recovery"].map(|name| gates.path().join(name));
+    let file = json!({"postgresql": {
+        "pre_promote": wait_at(&script),
+        "recovery_conf": {"restore_command": format!("{}; exit 1", wait_at(&recovery))},
+    }});
+    let spec = Spec { file, ..Spec::steady() }.in_default_mode();
+    let Some(cluster) = Cluster::start_all(spec) else { return };
+    let (old, node) = (cluster.leader(), &cluster.nodes[cluster.others(cluster.leader())[0]]);
+    cluster.make_table();
+    await_set(&cluster, old, 3);
+
+    std::fs::write(&script, "").expect("close the gate");
+    let request = json!({"leader": cluster.nodes[old].name, "candidate": node.name}).to_string();
+    let at = cluster.nodes[old].rest();
+    std::thread::spawn(move || http::post(&at, "/switchover", &request));
+    wait_until("pre_promote", 60, || script.with_extension("reached").exists());
+    std::fs::write(&recovery, "").expect("close the gate");
+    let pid = node.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'");
+    process::signal(pid.and_then(|it| it.parse().ok()).expect("a checkpointer"), Signal::KILL);
+    wait_until("the recovery", 20, || {
+        http::get_json(&node.rest(), "/patroni").is_some_and(|it| it["state"] == "starting")
+    });
+    std::fs::remove_file(&script).expect("open the gate");
+    wait_until("the request for the promotion", 20, || node.data().join("promote").exists());
+    let text = std::fs::read_to_string(node.data().join("postgresql.conf"));
+    assert!(text.expect("the file exists").contains(STRICT_PLACEHOLDER));
+
+    std::fs::remove_file(&recovery).expect("open the gate");
+    let new = cluster.wait_settled(120);
+    assert_eq!(cluster.nodes[new].name, node.name);
+    await_set(&cluster, new, 3);
+    assert!(node.sql("INSERT INTO acked VALUES (1) RETURNING id").is_some());
 }
 
 /// Promise P10.

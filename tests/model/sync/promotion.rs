@@ -15,6 +15,7 @@ impl SyncModel {
             name: NAMES[0],
             copy: 3,
             sql: own.sql.as_ref().expect("PostgreSQL responds"),
+            is_starting: false,
             cluster: world.log.head(),
             dynamic: &self.dynamic,
             others: &[&b, &c],

@@ -46,6 +46,8 @@ pub struct NewPrimary<'a> {
     pub copy: CopyId,
     /// The server's last poll. For a primary that is about to start, only the timeline is set.
     pub sql: &'a SqlFacts,
+    /// Whether the server is a standby that accepts no connections yet, so that `sql` is empty.
+    pub is_starting: bool,
     pub cluster: &'a ClusterState,
     pub dynamic: &'a Dynamic,
     /// The reports of the other members that are known to be running.
@@ -87,6 +89,10 @@ impl<'a> NewPrimary<'a> {
         }
         let waits = self.sql.synchronous_standby_names == STRICT_PLACEHOLDER;
         let is_binding = self.dynamic.synchronous_mode_strict && !waits;
+        // The end of a starting server's WAL is unknown, so any replica may need no rewind.
+        if self.is_starting && self.connecting().next().is_some() {
+            return Some(FirstSetting { value: STRICT_PLACEHOLDER.to_owned(), is_binding });
+        }
         let value = self.setting_at_start().filter(|it| !waits || it != STRICT_PLACEHOLDER)?;
         Some(FirstSetting { value, is_binding })
     }
@@ -154,13 +160,17 @@ impl<'a> NewPrimary<'a> {
 
     /// Returns the promotable replicas that can stream from this server without a rewind.
     fn expected(&self) -> impl Iterator<Item = &'a Facts> {
+        self.connecting().filter(|facts| !self.is_starting && self.needs_no_rewind(facts))
+    }
+
+    /// Returns the promotable replicas that are about to connect to this server.
+    fn connecting(&self) -> impl Iterator<Item = &'a Facts> {
         let inputs = self.inputs();
         self.others.iter().copied().filter(move |facts| {
             self.is_synchronous()
                 && self.may_be_synchronous(facts)
                 && inputs.is_in_permitted_site(&facts.name)
                 && self.will_connect(facts)
-                && self.needs_no_rewind(facts)
         })
     }
 
@@ -301,7 +311,9 @@ impl StandbyWait {
             *poll_at = now + POLL_MS;
         }
         let Some(sql) = &own.sql else { return false };
-        let awaited = NewPrimary { name: &own.name, copy, sql, cluster, dynamic, others }.awaited();
+        let (name, is_starting) = (&own.name, false);
+        let awaited =
+            NewPrimary { name, copy, sql, is_starting, cluster, dynamic, others }.awaited();
         let removed = removal::removed(step.as_ref(), cluster, &[own]);
         step.take_if(|step| match step {
             SyncStep::Apply(next) => gives_up(&sql.synchronous_standby_names, next, &awaited),

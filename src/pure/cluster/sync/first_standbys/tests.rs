@@ -45,7 +45,8 @@ fn running_c(sql: SqlFacts) -> Facts {
 /// Calls `decide` for a, whose WAL ends at LSN 100.
 fn decide<T>(cluster: &ClusterState, others: &[&Facts], decide: impl Fn(NewPrimary) -> T) -> T {
     let (sql, dynamic) = (&standby_at(100), &dynamic(SynchronousMode::Quorum));
-    decide(NewPrimary { name: LEADER, copy: copy_of(LEADER), sql, cluster, dynamic, others })
+    let (name, copy) = (LEADER, copy_of(LEADER));
+    decide(NewPrimary { name, copy, sql, is_starting: false, cluster, dynamic, others })
 }
 
 fn setting(cluster: &ClusterState, others: &[&Facts]) -> Option<String> {
@@ -111,6 +112,24 @@ fn first_set_has_a_floor_and_binds_a_repeated_promotion() {
     assert_eq!(decide(&cluster, &[], |it| it.setting_before_promotion(None)), binding);
     let in_flight = decide(&handed_over(), &[], |it| it.setting_before_promotion(Some(BOTH)));
     assert_eq!(in_flight, binding);
+}
+
+/// Promise P2. Neither the position nor the checkpointer of a starting server can be observed.
+#[test]
+fn standby_that_is_still_starting_is_promoted_with_the_placeholder() {
+    let (cluster, unknown) = (handed_over(), SqlFacts::default());
+    let while_starting = |others: &[&Facts]| {
+        decide(&cluster, others, |it| {
+            let starting = NewPrimary { sql: &unknown, is_starting: true, ..it };
+            assert_eq!(starting.first_set(Some(BOTH), 2), None);
+            starting.setting_before_promotion(None)
+        })
+    };
+    let placeholder = FirstSetting { value: STRICT_PLACEHOLDER.into(), is_binding: false };
+    let c = running_c(standby_at(80));
+    assert_eq!(while_starting(&[&stopped_b(), &c]), Some(placeholder));
+    assert_eq!(while_starting(&[]), None);
+    assert_eq!(while_starting(&[&Facts { leaving: true, ..c }]), None);
 }
 
 #[test]
