@@ -18,7 +18,7 @@ use surus_sim::engine::world::World;
 use surus_sim::fault::{Fault, Target};
 use surus_sim::model::disk::DurableLog;
 use surus_sim::model::guard::GuardProcess;
-use surus_sim::model::host::raft_id;
+use surus_sim::model::host::{key_of, raft_id};
 use surus_sim::model::network::addr_of;
 use surus_sim::plan::Plan;
 use surus_sim::postgres::data_directory::{Cluster, Data};
@@ -178,6 +178,8 @@ fn state(case: Case) -> ClusterState {
         name: format!("n{at}"),
         raft_addr: addr_of(at),
         conn_url: format!("postgres://10.0.0.{}:5432/postgres", at + 1),
+        key: Some(key_of(raft_id(at))),
+        version: env!("CARGO_PKG_VERSION").into(),
         ..Member::default()
     };
     let grant = holder(case).map(|at| Decision {
