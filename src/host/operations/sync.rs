@@ -110,8 +110,8 @@ fn as_new_primary<T>(context: &NodeContext, decide: impl FnOnce(NewPrimary) -> T
     decide(NewPrimary { name, copy, sql, is_starting, cluster, dynamic: &dynamic, others: &others })
 }
 
-/// Writes the setting of a standby, and polls it. Returns false if the placeholder has replaced the
-/// value, because a value that names standbys implies that the checkpointer has read it.
+/// Writes the setting of a standby. Returns true if the checkpointer has read it. Otherwise the
+/// setting is the placeholder, because a value that names standbys must have been read.
 async fn apply_before_promotion(
     context: &Rc<NodeContext>,
     server: &Server,

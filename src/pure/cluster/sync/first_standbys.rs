@@ -89,7 +89,8 @@ impl<'a> NewPrimary<'a> {
         }
         let waits = self.sql.synchronous_standby_names == STRICT_PLACEHOLDER;
         let is_binding = self.dynamic.synchronous_mode_strict && !waits;
-        // The end of a starting server's WAL is unknown, so any replica may need no rewind.
+        // The end of a starting server's WAL is unknown, so it is also unknown which replicas need
+        // a rewind. The placeholder makes the commits wait until the first poll can decide.
         if self.is_starting && self.connecting().next().is_some() {
             return Some(FirstSetting { value: STRICT_PLACEHOLDER.to_owned(), is_binding });
         }
