@@ -125,7 +125,7 @@ def stop(container: Container) -> None:
 def test_commands(project: Project) -> None:
     """`surus ctl` can make changes in every container. A switchover also needs the other members' REST password."""
     for number, container in enumerate(project.containers):
-        container.run("surus doctor --check")
+        container.check_doctor("surus")
         container.run(f"surus ctl edit-config -p work_mem={number + 5}MB --force --strict")
         assert f"work_mem: {number + 5}MB" in container.run("surus ctl show-config")
     old = project.primary()

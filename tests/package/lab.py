@@ -184,6 +184,12 @@ class Host:
             raise AssertionError(f"{self.name}$ {command}\n{result.stdout}exit status {result.returncode}")
         return result.stdout.strip()
 
+    def check_doctor(self, program: str = "sudo surus") -> None:
+        """Requires that `doctor` finds no risk. New replicas stream about a second before they can take over."""
+        command = f"{program} doctor --check"
+        wait_until("the cluster is initialized", lambda: "being initialized" not in self.attempt(command).stdout, 10)
+        self.run(command)
+
     def upload(self, file: Path) -> None:
         """Copies a file into admin's home directory."""
         with file.open("rb") as content:

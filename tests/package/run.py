@@ -126,7 +126,7 @@ def check_no_warnings(cluster: Cluster) -> None:
     for host in cluster.members:
         validation = host.run("sudo surus validate --ignore-listen-port")
         assert "warning" not in validation.lower(), validation
-        host.run("sudo surus doctor --check")
+        host.check_doctor()
 
 
 def check_not_started(cluster: Cluster) -> None:
