@@ -10,6 +10,7 @@ import argparse
 import contextlib
 import hashlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -187,8 +188,15 @@ class Host:
     def check_doctor(self, program: str = "sudo surus") -> None:
         """Requires that `doctor` finds no risk. New replicas stream about a second before they can take over."""
         command = f"{program} doctor --check"
-        wait_until("the cluster is initialized", lambda: "being initialized" not in self.attempt(command).stdout, 10)
-        self.run(command)
+        starting = r"WARNING: the cluster is being initialized: replicas of \w+ are being built or started\n"
+
+        def finds_no_risk() -> bool:
+            result = self.attempt(command)
+            if result.returncode != 0 and not re.fullmatch(starting, result.stdout):
+                raise AssertionError(f"{self.name}$ {command}\n{result.stdout}exit status {result.returncode}")
+            return result.returncode == 0
+
+        wait_until("the cluster is initialized", finds_no_risk, 10)
 
     def upload(self, file: Path) -> None:
         """Copies a file into admin's home directory."""
